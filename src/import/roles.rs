@@ -54,16 +54,8 @@ pub(super) fn read(
     let (mut entries, mut ids) = (Vec::new(), BTreeMap::new());
     let mut add = |kind: &str, name: &str, stage, sql, override_sql, dependencies| {
         let id = -1 - entries.len() as i64;
-        entries.push(Entry {
-            id,
-            oid: 0,
-            kind: kind.into(),
-            name: format!("{kind} {name}"),
-            stage,
-            sql,
-            override_sql,
-            dependencies,
-        });
+        let (kind, name) = (kind.into(), format!("{kind} {name}"));
+        entries.push(Entry { id, oid: 0, kind, name, stage, sql, override_sql, dependencies });
         id
     };
     for [role, attributes, defaults] in definitions {

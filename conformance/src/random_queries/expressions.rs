@@ -79,19 +79,7 @@ impl RandomQueries {
                     _ => format!("({a})::bigint"),
                 }
             }
-            ValueType::Numeric => {
-                let a = self.value(ValueType::Numeric, scope, depth);
-                match self.dice.below(5) {
-                    0 => {
-                        let operator = *self.dice.pick(&["+", "-", "*"]);
-                        format!("({a} {operator} {})", self.value(ValueType::Numeric, scope, depth))
-                    }
-                    1 => format!("round(({a})::numeric, {})", self.dice.between(-1, 2)),
-                    2 => format!("trunc(({a})::numeric)"),
-                    3 => format!("({a} / {})", self.dice.pick(&["2.0", "3.0", "-0.7"])),
-                    _ => format!("({})::numeric", self.value(ValueType::Int, scope, depth)),
-                }
-            }
+            ValueType::Numeric => self.numeric_call(scope, depth),
             ValueType::Float => match self.dice.below(3) {
                 0 => {
                     let (a, b) = (
@@ -146,6 +134,20 @@ impl RandomQueries {
                 }
                 _ => format!("({} -> 'b')", self.value(ValueType::Json, scope, depth)),
             },
+        }
+    }
+
+    fn numeric_call(&mut self, scope: &Scope, depth: usize) -> String {
+        let a = self.value(ValueType::Numeric, scope, depth);
+        match self.dice.below(5) {
+            0 => {
+                let operator = *self.dice.pick(&["+", "-", "*"]);
+                format!("({a} {operator} {})", self.value(ValueType::Numeric, scope, depth))
+            }
+            1 => format!("round(({a})::numeric, {})", self.dice.between(-1, 2)),
+            2 => format!("trunc(({a})::numeric)"),
+            3 => format!("({a} / {})", self.dice.pick(&["2.0", "3.0", "-0.7"])),
+            _ => format!("({})::numeric", self.value(ValueType::Int, scope, depth)),
         }
     }
 

@@ -28,12 +28,15 @@ use redoubt_functions::{
 };
 
 pub(crate) mod compressed;
+mod encode;
 pub(crate) mod filter;
 mod in_place;
 mod numeric;
 mod range;
 mod short;
 
+pub use encode::{encode, encode_short};
+use encode::{encode_nested, put, put_length_prefixed};
 pub use short::put_text;
 use short::{put_signed, put_unsigned, put_varint};
 
@@ -85,180 +88,6 @@ const SHORT_TEXT: u8 = 0x80;
 
 /// The maximum nesting depth of arrays and records, so that a corrupt page cannot overflow the stack.
 const MAX_NESTING: u32 = 64;
-
-/// Appends the stored form of a value to `out`.
-///
-/// # Errors
-/// Fails if the value cannot be stored: `void`, or arrays and records nested too deeply. A value of several megabytes
-/// can also exceed the memory limit.
-pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
-    encode_nested(datum, out, 0)
-}
-
-/// Returns the stored form of a value, if it has one of at most `max_bytes`. The limit should be a few thousand bytes,
-/// so that only a value that exceeds it anyway can run out of memory.
-pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    redoubt_functions::interrupts::hold_interrupts(|| encode(datum, &mut bytes)).ok()?;
-    (bytes.len() <= max_bytes).then_some(bytes)
-}
-
-fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgResult<()> {
-    match datum {
-        Datum::Null => out.push(NULL),
-        Datum::Bool(value) => out.push(if *value { TRUE } else { FALSE }),
-        Datum::Char(value) => out.extend([CHAR, *value]),
-        Datum::Int2(value) => put_signed(out, INT2, i64::from(*value)),
-        Datum::Int4(value) => put_signed(out, INT4, i64::from(*value)),
-        Datum::Int8(value) => put_signed(out, INT8, *value),
-        Datum::Oid(value) => put_unsigned(out, OID, *value),
-        Datum::Date(value) => put_signed(out, DATE, i64::from(*value)),
-        Datum::Float4(value) => put(out, FLOAT4, &value.to_le_bytes()),
-        Datum::Float8(value) => put(out, FLOAT8, &value.to_le_bytes()),
-        Datum::Xid8(value) => put(out, XID8, &value.to_le_bytes()),
-        Datum::Lsn(value) => put(out, LSN, &value.to_le_bytes()),
-        Datum::Time(value) => put(out, TIME, &value.to_le_bytes()),
-        Datum::Timestamp(value) => put(out, TIMESTAMP, &value.to_le_bytes()),
-        Datum::TimestampTz(value) => put(out, TIMESTAMPTZ, &value.to_le_bytes()),
-        Datum::Uuid(value) => put(out, UUID, value),
-        Datum::Macaddr(value) => put(out, MACADDR, value),
-        Datum::Macaddr8(value) => put(out, MACADDR8, value),
-        Datum::Inet(value) => {
-            put(out, INET, &[u8::from(value.is_v6), value.bits]);
-            out.extend(value.address);
-        }
-        Datum::Tid(value) => {
-            put(out, TID, &value.block.to_le_bytes());
-            out.extend(value.slot.to_le_bytes());
-        }
-        Datum::TimeTz(value) => {
-            put(out, TIMETZ, &value.time_us.to_le_bytes());
-            out.extend(value.zone_s.to_le_bytes());
-        }
-        Datum::Interval(value) => {
-            put(out, INTERVAL, &value.months.to_le_bytes());
-            out.extend(value.days.to_le_bytes());
-            out.extend(value.usecs.to_le_bytes());
-        }
-        Datum::Enum(value) => {
-            put(out, ENUM, &value.oid.to_le_bytes());
-            out.extend(value.sort.to_le_bytes());
-        }
-        Datum::Text(value) => reserve_output(out, value.len()).map(|()| put_text(value, 0, out))?,
-        Datum::Bytea(value) => {
-            reserve_output(out, value.len()).map(|()| put_length_prefixed(out, BYTEA, value))?
-        }
-        Datum::Numeric(value) => put_numeric(out, |body| numeric::encode(value, body))?,
-        other => {
-            if depth == MAX_NESTING {
-                let message = format!("values nested more than {MAX_NESTING} levels deep cannot be stored");
-                return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message));
-            }
-            let mut body = Vec::new();
-            let tag = encode_body(other, &mut body, depth)?;
-            reserve_output(out, body.len())?;
-            put_length_prefixed(out, tag, &body);
-        }
-    }
-    Ok(())
-}
-
-/// Grows `out` within the memory limit. Array elements and columns may share one large value in memory, but each is
-/// stored in full.
-#[inline]
-fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
-    #[cold]
-    fn grow(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
-        redoubt_functions::memory::reserve_for_growth(out, out.capacity(), more_bytes)?;
-        out.reserve(more_bytes);
-        Ok(())
-    }
-    /// The maximum size of a tag and a length.
-    const HEADER_BYTES: usize = 16;
-    if out.len() + more_bytes < redoubt_functions::memory::STEP_BYTES {
-        Ok(())
-    } else {
-        grow(out, more_bytes + HEADER_BYTES)
-    }
-}
-
-/// Encodes the body of a compound value into `body`, and returns its tag.
-fn encode_body(datum: &Datum, body: &mut Vec<u8>, depth: u32) -> PgResult<u8> {
-    match datum {
-        Datum::Bit(value) => {
-            put_varint(body, u64::from(value.len_bits));
-            body.extend_from_slice(&value.bytes);
-            Ok(BIT)
-        }
-        Datum::Extension { key_bytes, bytes } => {
-            put_varint(body, u64::from(*key_bytes));
-            body.extend_from_slice(bytes);
-            Ok(EXTENSION)
-        }
-        Datum::Jsonb(value) => {
-            body.extend_from_slice(&value.stored_form()?);
-            Ok(JSONB)
-        }
-        Datum::TsVector(value) => {
-            body.extend(value.to_bytes());
-            Ok(TSVECTOR)
-        }
-        Datum::TsQuery(value) => {
-            body.extend(value.to_bytes());
-            Ok(TSQUERY)
-        }
-        Datum::JsonPath(path) => {
-            body.extend(path.to_string().into_bytes());
-            Ok(JSONPATH)
-        }
-        Datum::Geometry(value) => {
-            let (kind, numbers) = value.numbers();
-            body.push(kind);
-            numbers.iter().for_each(|number| body.extend(number.to_le_bytes()));
-            Ok(GEOMETRY)
-        }
-        Datum::Array(array) => {
-            put_varint(body, u64::from(array.elem_type));
-            put_varint(body, array.dims.len() as u64);
-            for dim in &array.dims {
-                body.extend(dim.len.to_le_bytes());
-                body.extend(dim.lower.to_le_bytes());
-            }
-            array.elems.iter().try_for_each(|elem| encode_nested(elem, body, depth + 1))?;
-            Ok(ARRAY)
-        }
-        Datum::Record(record) => {
-            put_varint(body, u64::from(record.type_oid));
-            put_varint(body, record.fields.len() as u64);
-            for (attr, field) in record.desc.attrs.iter().zip(&record.fields) {
-                put_varint(body, if attr.dropped { 0 } else { u64::from(attr.type_oid) });
-                body.extend(attr.typmod.to_le_bytes());
-                encode_nested(field, body, depth + 1)?;
-            }
-            Ok(RECORD)
-        }
-        Datum::Range(value) => {
-            range::encode(value, body, depth)?;
-            Ok(RANGE)
-        }
-        Datum::Multirange(value) => {
-            range::encode(value, body, depth)?;
-            Ok(MULTIRANGE)
-        }
-        other => Err(PgError::internal(format!("a value of kind {} cannot be stored", other.kind()))),
-    }
-}
-
-fn put(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    out.push(tag);
-    out.extend_from_slice(bytes);
-}
-
-fn put_length_prefixed(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    out.push(tag);
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
 
 /// Decodes a stored `numeric` (tag included) as an integer multiple of `10^-scale`, and that scale. Returns `None` if
 /// it is not finite, or is too large or too precise for sums to fit in 128 bits (`10^20`, 18 decimals).

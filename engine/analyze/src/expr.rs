@@ -50,18 +50,7 @@ impl Analyzer<'_> {
     fn transform_node(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
         match expr {
             ast::Expr::Column(column) => self.resolve_column(column),
-            ast::Expr::Param { number, pos } => {
-                let number = *number as usize;
-                self.params.check_not_table(number, *pos)?;
-                if self.expr_kind() == ParseExprKind::CallArgument {
-                    self.params.reset_void_to_unknown(number);
-                }
-                let oid = self.params.record_reference(number, *pos)?;
-                Ok(Expr::Param {
-                    number,
-                    ty: self.plain_type(oid)?.with_collation(self.params.collation(number)),
-                })
-            }
+            ast::Expr::Param { number, pos } => self.transform_param(*number as usize, *pos),
             ast::Expr::Literal { value, pos } => self.transform_literal(value, *pos),
             ast::Expr::Stored(stored) => self.stored_expression(stored),
             ast::Expr::Op(op) => self.transform_operator(op),
@@ -129,6 +118,15 @@ impl Analyzer<'_> {
             }
             ast::Expr::CurrentOf { pos, .. } => Err(PgError::unsupported("WHERE CURRENT OF").at(Some(*pos))),
         }
+    }
+
+    fn transform_param(&mut self, number: usize, pos: usize) -> PgResult<Expr> {
+        self.params.check_not_table(number, pos)?;
+        if self.expr_kind() == ParseExprKind::CallArgument {
+            self.params.reset_void_to_unknown(number);
+        }
+        let oid = self.params.record_reference(number, pos)?;
+        Ok(Expr::Param { number, ty: self.plain_type(oid)?.with_collation(self.params.collation(number)) })
     }
 
     fn transform_bool_args(&mut self, args: &[ast::Expr], construct: &str) -> PgResult<Vec<Expr>> {

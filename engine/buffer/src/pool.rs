@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Condvar, Mutex, RwLock, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use redoubt_error::PgResult;
 use redoubt_interrupts::memory::uncharged;
 use redoubt_page::{Lsn, Page, PageId};
@@ -26,12 +26,14 @@ mod copies;
 mod fetch_ahead;
 mod file;
 mod filtered;
+mod in_flight;
 mod inspect;
 mod prefetch;
 mod replay;
 mod unread;
 
 pub(crate) use copies::CopySlot;
+use in_flight::{InFlightFetch, LoadingEntryGuard};
 pub use inspect::BufferState;
 
 /// The maximum usage count of a frame: the number of clock sweeps that it survives unused, as in PostgreSQL.
@@ -130,16 +132,6 @@ impl Slot {
         }
         PinnedPage::new(self.id, self.frame.clone())
     }
-}
-
-/// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
-struct InFlightFetch {
-    /// For a prefetch, its batch, until some thread takes it to complete it.
-    batch: Mutex<Option<fetch_ahead::Batch>>,
-    /// The wait event that waiting sessions report.
-    event: WaitEvent,
-    done: Mutex<bool>,
-    finished: Condvar,
 }
 
 /// Counters since the pool was made.
@@ -545,51 +537,6 @@ impl BufferPool {
         if let Some(cache) = self.inner.file_cache.get() {
             leaving.into_iter().for_each(|page| cache.write(page));
         }
-    }
-}
-
-impl InFlightFetch {
-    fn new(event: WaitEvent) -> Arc<Self> {
-        Arc::new(Self { batch: Mutex::default(), event, done: Mutex::default(), finished: Condvar::new() })
-    }
-
-    fn completion_guard(&self) -> FetchCompletionGuard<'_> {
-        FetchCompletionGuard(self)
-    }
-
-    fn wait(&self) {
-        let mut done = self.done.lock();
-        while !*done {
-            self.finished.wait(&mut done);
-        }
-    }
-}
-
-/// A guard that wakes the threads waiting for a fetch, whether it succeeds or fails.
-struct FetchCompletionGuard<'a>(&'a InFlightFetch);
-
-impl Drop for FetchCompletionGuard<'_> {
-    fn drop(&mut self) {
-        *self.0.done.lock() = true;
-        self.0.finished.notify_all();
-    }
-}
-
-/// A guard that removes the page's `loading` entry, whether the fetch succeeds or fails.
-struct LoadingEntryGuard<'a> {
-    pool: &'a BufferPool,
-    id: PageId,
-    /// Whether replay is buffering the page's records during the fetch.
-    buffers_records: bool,
-    is_prefetch: bool,
-}
-
-impl Drop for LoadingEntryGuard<'_> {
-    fn drop(&mut self) {
-        if self.buffers_records {
-            self.pool.inner.replay.core.lock().abandon_fetch(self.id);
-        }
-        self.pool.shard(self.id).table.write().loading.remove(&self.id);
     }
 }
 

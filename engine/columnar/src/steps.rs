@@ -126,11 +126,7 @@ pub(crate) fn compute(
         }
         Step::MinMax { greatest, type_oid, .. } => {
             compute_row_by_row(layout(type_oid)?, operands, rows, |values| {
-                let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
-                    let order = compare::cmp(type_oid, value, best);
-                    if order.is_ne() && order.is_gt() == greatest { value } else { best }
-                });
-                Ok(best.cloned().unwrap_or(Datum::Null))
+                Ok(greatest_or_least(values, type_oid, greatest))
             })
         }
         Step::ViaText { from, to, typmod, .. } => {
@@ -158,6 +154,15 @@ pub(crate) fn compute(
         }
         _ => Err(unsupported_step(&format!("{step:?}"))),
     }
+}
+
+/// Returns the greatest or the least of the values that are not null.
+fn greatest_or_least(values: &[Datum], type_oid: redoubt_functions::Oid, greatest: bool) -> Datum {
+    let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
+        let order = compare::cmp(type_oid, value, best);
+        if order.is_ne() && order.is_gt() == greatest { value } else { best }
+    });
+    best.cloned().unwrap_or(Datum::Null)
 }
 
 /// Computes `op ANY|ALL (array)`.

@@ -7,6 +7,7 @@ mod file_fdw;
 mod files;
 mod from;
 mod input;
+mod insert_plan;
 mod lines;
 mod on_error;
 mod options;

@@ -8,19 +8,18 @@ pub(crate) mod current_of;
 mod declaration;
 mod in_routines;
 mod row_store;
+pub(crate) mod view;
 
-use crate::functions::{SetFunctionTable, all_rows, columns, row, session_sets};
 use crate::session::Session;
 use declaration::{check_declaration, supports_backward_scan};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_exec::StoreWriter;
-use redoubt_functions::{CallContext, Datum, Env, Oid, Rows, types};
+use redoubt_functions::{Datum, Env};
 use redoubt_plan::Plan;
 use redoubt_routines::caller::{CursorQuery, Sink};
 use redoubt_sql::tree::{DeclareCursor, DmlStatement, Fetch, FetchDirection};
 use redoubt_statement::block::State;
 use redoubt_statement::client::{Client, Format, OutputColumn};
-use redoubt_statement::env::StatementEnv;
 use redoubt_statement::in_use::StatementOwner;
 use redoubt_statement::run::{BoundParams, PlannedStatement};
 use redoubt_statement::running::RunningStatement;
@@ -581,34 +580,4 @@ impl Cursor {
         self.snapshot = None;
         Ok(())
     }
-}
-
-pub(crate) const SET_FUNCTIONS: SetFunctionTable = session_sets! {
-    "pg_cursor": cursors;
-};
-
-const COLUMNS: [(&str, Oid); 6] = [
-    ("name", types::TEXT),
-    ("statement", types::TEXT),
-    ("is_holdable", types::BOOL),
-    ("is_binary", types::BOOL),
-    ("is_scrollable", types::BOOL),
-    ("creation_time", types::TIMESTAMPTZ),
-];
-
-fn cursors(env: &StatementEnv<'_>, _: &CallContext<'_>, _: &[Datum]) -> PgResult<Rows> {
-    let desc = columns(&COLUMNS);
-    let cursors = Session::from_tx(env.tx).cursors.borrow();
-    let rows = cursors.iter().map(|(name, cursor)| {
-        let fields = vec![
-            Datum::text(name.as_str()),
-            Datum::Text(cursor.text.clone()),
-            Datum::Bool(cursor.hold),
-            Datum::Bool(cursor.binary),
-            Datum::Bool(cursor.scroll != Scroll::Never),
-            Datum::TimestampTz(cursor.declared_us),
-        ];
-        row(&desc, fields)
-    });
-    Ok(all_rows(rows.collect()))
 }

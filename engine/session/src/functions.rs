@@ -210,7 +210,7 @@ static SET_FUNCTION_TABLES: &[SetFunctionTable] = &[
     type_info::SET_FUNCTIONS,
     languages::SET_HANDLERS,
     crate::configuration_files::SET_FUNCTIONS,
-    crate::cursor::SET_FUNCTIONS,
+    crate::cursor::view::SET_FUNCTIONS,
     crate::history::SET_FUNCTIONS,
     crate::two_phase::SET_FUNCTIONS,
     crate::notify::SET_FUNCTIONS,

@@ -151,12 +151,7 @@ impl Session {
         backend: Arc<Backend>,
         roles: &mut LoginRoles,
     ) -> PgResult<Session> {
-        let parameter = |name: &str| {
-            start.parameters.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
-        };
-        let user: Arc<str> = parameter("user").unwrap_or_default().into();
-        let database_name: Arc<str> =
-            parameter("database").filter(|name| !name.is_empty()).unwrap_or(&user).into();
+        let (user, database_name) = Self::requested_user_and_database(&start);
         let (now, seen_reloads) = (timestamp::now_us(), instance.reloads());
         let found = crate::login::find(
             instance,
@@ -228,6 +223,17 @@ impl Session {
         };
         session.apply_timeouts();
         Ok(session)
+    }
+
+    /// Returns the user and the database that the startup packet names. The database defaults to the user's name.
+    fn requested_user_and_database(start: &SessionStart) -> (Arc<str>, Arc<str>) {
+        let parameter = |name: &str| {
+            start.parameters.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        };
+        let user: Arc<str> = parameter("user").unwrap_or_default().into();
+        let database_name: Arc<str> =
+            parameter("database").filter(|name| !name.is_empty()).unwrap_or(&user).into();
+        (user, database_name)
     }
 
     /// Returns the process ID that is reported to clients.

@@ -188,10 +188,10 @@ impl ChangeLog {
         for record in state.state_store.read(&self.space)? {
             match record {
                 state_store::Record::Slot(slot) => {
-                    drop(state.slots.insert(slot.definition.name.clone(), slot))
+                    state.slots.insert(slot.definition.name.clone(), slot);
                 }
                 state_store::Record::Origin(origin) => {
-                    drop(state.origins.insert(origin.subscription, origin))
+                    state.origins.insert(origin.subscription, origin);
                 }
             }
         }

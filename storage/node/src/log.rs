@@ -18,4 +18,5 @@ mod reclaim;
 pub mod ring;
 pub mod scan;
 pub mod sealed;
+mod state_block;
 pub mod tail_cache;

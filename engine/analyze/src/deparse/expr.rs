@@ -90,15 +90,23 @@ impl Printer<'_> {
                 self.text("DEFAULT");
                 Ok(())
             }
-            Expr::Collate { arg, collation, .. } => {
-                self.open_paren();
-                self.operand(arg, show_implicit, expr)?;
-                let name = self.collation_name(*collation)?;
-                self.text(&format!(" COLLATE {name}"));
-                self.close_paren();
-                Ok(())
-            }
+            Expr::Collate { arg, collation, .. } => self.collate(arg, *collation, expr, show_implicit),
         }
+    }
+
+    fn collate(
+        &mut self,
+        arg: &Expr,
+        collation: redoubt_functions::Oid,
+        expr: &Expr,
+        show_implicit: bool,
+    ) -> PgResult<()> {
+        self.open_paren();
+        self.operand(arg, show_implicit, expr)?;
+        let name = self.collation_name(collation)?;
+        self.text(&format!(" COLLATE {name}"));
+        self.close_paren();
+        Ok(())
     }
 
     fn null_test(&mut self, arg: &Expr, negated: bool, tests_fields: bool, test: &Expr) -> PgResult<()> {

@@ -73,11 +73,8 @@ impl Printer<'_> {
                 self.text(")");
             }
             ("overlay", [text, new, from, length @ ..]) => {
-                self.keyword_arguments(
-                    "OVERLAY(",
-                    &[(text, " PLACING "), (new, " FROM "), (from, "")],
-                    length,
-                )?;
+                let args = [(text, " PLACING "), (new, " FROM "), (from, "")];
+                self.keyword_arguments("OVERLAY(", &args, length)?;
             }
             ("position", [within, what]) => {
                 self.text("POSITION((");

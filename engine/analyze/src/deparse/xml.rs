@@ -40,12 +40,8 @@ impl Printer<'_> {
                 text.iter().try_for_each(|text| self.delimited_expr(", ", text, ""))?;
             }
             ("xmlparse", [text, kind, preserves]) => {
-                let blanks = if const_bool(preserves) == Some(true) {
-                    " PRESERVE WHITESPACE"
-                } else {
-                    " STRIP WHITESPACE"
-                };
-                self.delimited_expr(option(kind), text, blanks)?;
+                let action = if const_bool(preserves) == Some(true) { "PRESERVE" } else { "STRIP" };
+                self.delimited_expr(option(kind), text, &format!(" {action} WHITESPACE"))?;
             }
             ("xmlroot", [value, version, standalone @ ..]) => {
                 self.delimited_expr("", value, ", VERSION ")?;

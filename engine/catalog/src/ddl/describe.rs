@@ -116,25 +116,7 @@ impl CatalogView<'_> {
                 format!("policy {} on {}", row.polname, self.describe_relation(row.polrelid, path)?)
             }
             class::MEMBERSHIP => self.describe_membership(oid)?,
-            class::DEFAULT_ACL => {
-                const DEFAULT_ACL_OID: Oid = 828;
-                let row: crate::rows::PgDefaultAcl = self.required_row(DEFAULT_ACL_OID, oid)?;
-                let objects = match row.defaclobjtype {
-                    'r' => "relations",
-                    'S' => "sequences",
-                    'f' => "functions",
-                    'T' => "types",
-                    'L' => "large objects",
-                    _ => "schemas",
-                };
-                let role = self.role_by_oid(row.defaclrole)?;
-                let role = role.map_or_else(String::new, |role| role.rolname.to_string());
-                let schema = match self.namespace_by_oid(row.defaclnamespace)? {
-                    Some(schema) => format!(" in schema {}", schema.nspname),
-                    None => String::new(),
-                };
-                format!("default privileges on new {objects} belonging to role {role}{schema}")
-            }
+            class::DEFAULT_ACL => self.describe_default_acl(oid)?,
             class::CAST => {
                 let row: PgCast = self.required_row(index::CAST_OID, oid)?;
                 let source = self.format_type(row.castsource, None, path)?;
@@ -163,6 +145,26 @@ impl CatalogView<'_> {
             class::LARGE_OBJECT => format!("large object {oid}"),
             _ => self.describe_named(object, path)?,
         })
+    }
+
+    fn describe_default_acl(&self, oid: Oid) -> PgResult<String> {
+        const DEFAULT_ACL_OID: Oid = 828;
+        let row: crate::rows::PgDefaultAcl = self.required_row(DEFAULT_ACL_OID, oid)?;
+        let objects = match row.defaclobjtype {
+            'r' => "relations",
+            'S' => "sequences",
+            'f' => "functions",
+            'T' => "types",
+            'L' => "large objects",
+            _ => "schemas",
+        };
+        let role = self.role_by_oid(row.defaclrole)?;
+        let role = role.map_or_else(String::new, |role| role.rolname.to_string());
+        let schema = match self.namespace_by_oid(row.defaclnamespace)? {
+            Some(schema) => format!(" in schema {}", schema.nspname),
+            None => String::new(),
+        };
+        Ok(format!("default privileges on new {objects} belonging to role {role}{schema}"))
     }
 
     fn required_row<R: CatalogRow>(&self, index: Oid, oid: Oid) -> PgResult<R> {

@@ -3,7 +3,8 @@
 //! their visibility information, so older snapshots see the same rows as before.
 
 use super::{Options, Target, lock_target, report_info};
-use crate::ddl::index_builds::index_build::{as_tuple, report_scanned, with_sorted_keys};
+use crate::ddl::index_builds::index_build::{as_tuple, with_sorted_keys};
+use crate::ddl::index_builds::progress::report_scanned;
 use crate::ddl::tables::rewrite::rebuild_indexes;
 use crate::ddl::tables::truncate::check_storage_not_in_use;
 use redoubt_access::{HeapRewrite, RowChain, RowVersions};

@@ -480,25 +480,19 @@ fn parse_with_picture(
     let mut civil = CivilTime { month: 1, day: 1, ..CivilTime::default() };
     set_clock(&read, &mut civil)?;
     set_year(&read, &mut civil).ok_or_else(out_of_range)?;
-    let mut said = read.year != 0 || read.century != 0 || read.month != 0 || read.day != 0;
+    let mut has_date = read.year != 0 || read.century != 0 || read.month != 0 || read.day != 0;
     if read.julian != 0 {
         civil.set_date(read.julian);
-        said = true;
+        has_date = true;
     }
     let mut day_of_year = read.day_of_year;
     let mut day = read.day;
     let iso = read.convention == Convention::IsoWeek;
     if read.week != 0 && iso {
         // In ISO weeks, the days are counted from Monday.
-        let weekday = if read.day_of_week > 1 {
-            read.day_of_week - 2
-        } else if read.day_of_week == 1 {
-            6
-        } else {
-            0
-        };
+        let weekday = days_since_monday(read.day_of_week);
         civil.set_date(iso_day(civil.year, read.week, weekday + 1).ok_or_else(out_of_range)?);
-        said = true;
+        has_date = true;
     } else if read.week != 0 {
         day_of_year =
             read.week.checked_sub(1).and_then(|weeks| weeks.checked_mul(7)).ok_or_else(out_of_range)? + 1;
@@ -510,7 +504,7 @@ fn parse_with_picture(
             .and_then(|weeks| weeks.checked_mul(7))
             .ok_or_else(out_of_range)?
             + 1;
-        said = true;
+        has_date = true;
     }
     if day != 0 {
         civil.day = day;
@@ -527,9 +521,9 @@ fn parse_with_picture(
         } else {
             set_day_of_year(&mut civil, day_of_year);
         }
-        said = true;
+        has_date = true;
     }
-    if said {
+    if has_date {
         let valid_month = (1..=12).contains(&civil.month);
         if !valid_month || civil.day < 1 || civil.day > days_in_month(civil.year, civil.month) {
             return Err(out_of_range());
@@ -549,6 +543,15 @@ fn parse_with_picture(
         east_s: zone::zone_offset_east(&read, &civil, text)?,
         precision: read.precision,
     })
+}
+
+/// Converts a day of the week, with Sunday as 1, to the days since Monday. An unspecified day is Monday.
+fn days_since_monday(day_of_week: i32) -> i32 {
+    match day_of_week {
+        2.. => day_of_week - 2,
+        1 => 6,
+        _ => 0,
+    }
 }
 
 fn to_timestamp(ctx: &CallContext<'_>, text: &str, picture: &str) -> PgResult<TimestampTzArg> {

@@ -22,6 +22,7 @@ use super::layout::WriteLayout;
 use super::lookup::BlockCopy;
 use super::position::{LogGeneration, LogId, LogPosition};
 use super::sealed::{Footer, SealedIndex, build, max_index_bytes};
+use super::state_block::state_groups;
 use super::tail_cache::TailCache;
 use crate::time_slice::yield_if_due;
 
@@ -568,35 +569,4 @@ impl<S: Storage> Log<S> {
     pub(super) fn position(&self, generation: LogGeneration, offset: usize) -> LogPosition {
         LogPosition::new(generation.get() * self.config.chunk_bytes as u64 + offset as u64)
     }
-}
-
-/// The size of a state block's own header, which holds the number of parts and each node's block count in the previous
-/// generation.
-pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
-
-/// Returns one write group for each part of each node's state.
-fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<WriteGroup> {
-    let mut groups = Vec::new();
-    for (slot, parts) in states.iter().enumerate() {
-        let count = u32::try_from(parts.len()).expect("a state has few parts");
-        for part in parts {
-            let mut copies = CopySet::default();
-            copies.insert(slot);
-            let mut body = Vec::with_capacity(STATE_HEADER_BYTES + part.len());
-            body.extend_from_slice(&count.to_le_bytes());
-            counts_before.iter().for_each(|count| body.extend_from_slice(&count.to_le_bytes()));
-            body.extend_from_slice(part);
-            groups.push(WriteGroup {
-                kind: BlockKind::State,
-                copies,
-                segments: [SegmentId::new(0); MAX_NODES],
-                pg: PgId::new(0),
-                positions: None,
-                body: SharedBytes::from(body),
-                compressed: None,
-                record_count: 0,
-            });
-        }
-    }
-    groups
 }

@@ -22,7 +22,7 @@ use super::bytes::u32_at;
 use super::compression::decompress_payload;
 use super::layout::lane_count;
 use super::position::{LogGeneration, LogId, LogPosition};
-use super::ring::STATE_HEADER_BYTES;
+use super::state_block::STATE_HEADER_BYTES;
 
 /// The expected identity of the chunk being scanned.
 #[derive(Clone, Copy, Debug)]

@@ -313,13 +313,7 @@ impl World {
             false => 50 * u64::from(self.grown_at < self.opened_at),
         };
         if process.growth.is_none() && self.rng.permille(permille) {
-            // Choose the two newest nodes of each zone.
-            let active = self.active_nodes();
-            let is_chosen = |n: &(NodeId, Zone)| {
-                active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2
-            };
-            let (nodes, request) =
-                (active.iter().copied().filter(is_chosen).collect(), RequestId::new(self.rng.next()));
+            let (nodes, request) = (self.newest_nodes(), RequestId::new(self.rng.next()));
             let growth =
                 GrowthCore::new(&layout_of(writer), Arc::clone(writer.history()), request, nodes, false);
             process.growth = Some(with_injected_bug!(growth, self.bugs));
@@ -348,13 +342,8 @@ impl World {
                         && counters.groups as usize >= writer.group_count(),
                     "growth builds on a record that has gone back",
                 )?;
-                store.compare_and_set(
-                    now,
-                    tag,
-                    VOLUME_KEY,
-                    process.volume_revision,
-                    StoredValue::Volume(counters),
-                );
+                let value = StoredValue::Volume(counters);
+                store.compare_and_set(now, tag, VOLUME_KEY, process.volume_revision, value);
             }
             GrowthStep::WriteGroup(group) => {
                 store.compare_and_set(now, tag, &key, process.group_revision, StoredValue::Group(group))
@@ -390,5 +379,13 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Returns the two newest nodes of each zone.
+    fn newest_nodes(&self) -> Vec<(NodeId, Zone)> {
+        let active = self.active_nodes();
+        let is_chosen =
+            |n: &(NodeId, Zone)| active.iter().filter(|other| other.1 == n.1 && other.0 > n.0).count() < 2;
+        active.iter().copied().filter(is_chosen).collect()
     }
 }

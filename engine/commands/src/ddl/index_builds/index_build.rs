@@ -8,11 +8,11 @@ use super::build_entry::BuildEntry;
 use super::index_gaps::fill_gaps;
 use super::index_nearest::fill_vector_index;
 use super::index_postings::Postings;
+use super::progress::{BUILDING, IndexBuildCommand, report_scanned, start_build_progress};
 use crate::maintenance::{maintenance_memory_bytes, maintenance_workers};
-use crate::vacuum::SCANNING_HEAP;
 use redoubt_access::{
-    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowChain,
-    RowVersions, Tid, TupleRef, VectorIndex, deform, gist_position,
+    BTree, Brin, BulkBuilder, FetchBuf, Gist, GistBuilder, GistColumns, GistSearch, LongKey, RowVersions,
+    Tid, TupleRef, VectorIndex, deform, gist_position,
 };
 use redoubt_analyze::query::Expr;
 use redoubt_analyze::{properties, visit};
@@ -28,7 +28,7 @@ use redoubt_plan::metadata::{IndexForm, IndexInfo, PlannerContext, PlannerSettin
 use redoubt_plan::{CatalogReader, PlanCatalog, plan_row};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
-use redoubt_txn::progress::{Command, Param, Progress, ProgressGuard};
+use redoubt_txn::progress::Param;
 use redoubt_version::Leniency;
 use std::sync::Arc;
 
@@ -38,40 +38,6 @@ const PAGE_BYTES: usize = 8192;
 
 /// The number of rows processed between checks for interrupts.
 const ROWS_PER_CHECK: u64 = 1024;
-
-/// The command codes of `pg_stat_progress_create_index`.
-#[derive(Clone, Copy)]
-pub(crate) enum IndexBuildCommand {
-    Create = 1,
-    CreateConcurrently,
-    Reindex,
-    ReindexConcurrently,
-}
-
-/// The phase codes of `pg_stat_progress_create_index`.
-pub(crate) const WAITING_FOR_WRITERS: u32 = 1;
-const BUILDING: u32 = 2;
-pub(crate) const WAITING_TO_MARK_DEAD: u32 = 8;
-pub(crate) const WAITING_TO_DROP: u32 = 9;
-
-pub(crate) fn start_build_progress(
-    tx: Transaction<'_>,
-    build: IndexBuildCommand,
-    table: Oid,
-    index: Oid,
-) -> ProgressGuard {
-    let first = [(Param::INDEX_COMMAND, build as u32), (Param::INDEX_RELID, index)];
-    tx.session_info.backend.start_progress(Command::CreateIndex, table, &first)
-}
-
-/// Updates the progress counters for one row scanned by an index build or CLUSTER.
-pub(crate) fn report_scanned(progress: &Progress, row: &RowChain<'_>) {
-    progress.set(Param::INDEX_BLOCKS_DONE, row.root.block + 1);
-    if progress.get(Param::CLUSTER_PHASE) == i64::from(SCANNING_HEAP) {
-        progress.set(Param::CLUSTER_HEAP_BLKS_SCANNED, row.root.block + 1);
-        progress.add(Param::CLUSTER_HEAP_TUPLES_SCANNED, row.versions.len());
-    }
-}
 
 /// The entries for an index, sorted in index order.
 pub(crate) struct SortedKeys {

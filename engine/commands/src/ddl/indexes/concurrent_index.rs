@@ -6,7 +6,7 @@ use super::create_index::{make_index, make_replacement_index};
 use super::index_states::{Operation, SessionTableLock, update_index_row};
 use super::reindex::tables_to_reindex;
 use crate::ddl::columns::recreate::{clone_index_definition, synthetic_name};
-use crate::ddl::index_builds::index_build::{IndexBuildCommand, start_build_progress};
+use crate::ddl::index_builds::progress::{IndexBuildCommand, start_build_progress};
 use crate::ddl::objects::drop::{check_may_drop, drop_objects};
 use crate::ddl::objects::find_object::find_object;
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};

@@ -4,9 +4,8 @@
 //! time, so each state change is committed and followed by a wait for the transactions that may still use the previous
 //! state. The crate's README compares these steps with PostgreSQL's.
 
-use crate::ddl::index_builds::index_build::{
-    FillMode, WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD, fill_index,
-};
+use crate::ddl::index_builds::index_build::{FillMode, fill_index};
+use crate::ddl::index_builds::progress::{WAITING_FOR_WRITERS, WAITING_TO_DROP, WAITING_TO_MARK_DEAD};
 use crate::steps::TransactionSteps;
 use redoubt_access::Engine;
 use redoubt_catalog::ddl::{Ddl, ObjectAddress};

@@ -1,6 +1,7 @@
 //! REINDEX: rebuilds indexes from their tables. The new storage replaces the old when the transaction commits.
 
-use crate::ddl::index_builds::index_build::{FillMode, IndexBuildCommand, fill_index, start_build_progress};
+use crate::ddl::index_builds::index_build::{FillMode, fill_index};
+use crate::ddl::index_builds::progress::{IndexBuildCommand, start_build_progress};
 use crate::ddl::objects::lookup::{check_may_maintain, lock_existing};
 use crate::ddl::roles::owner::check_object_owner;
 use crate::ddl::tables::rewrite::rebuild_index;

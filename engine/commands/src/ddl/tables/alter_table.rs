@@ -111,12 +111,8 @@ fn execute_subcommand(
         C::AddColumn { if_not_exists, column } => {
             let is_new = relation.desc.position(column.name.as_str()).is_none() || !if_not_exists;
             add_column_to_tree(tx, oid, column, *if_not_exists, only)?;
-            foreign_table::set_options(
-                tx,
-                oid,
-                Some(&column.name),
-                if is_new { &column.options } else { &[] },
-            )
+            let options = if is_new { &column.options[..] } else { &[] };
+            foreign_table::set_options(tx, oid, Some(&column.name), options)
         }
         C::DropColumn { if_exists, name, behavior } => {
             drop_column(tx, oid, name, *if_exists, *behavior, only)

@@ -42,10 +42,8 @@ pub(crate) fn make_table(
     let place = table_creation_target(&scope, create)?;
     if create.if_not_exists && scope.catalog().relation_oid(place.namespace, &place.name)?.is_some() {
         crate::ddl::extension::check_may_skip_relation(&scope, &place)?;
-        tx.send_notice(
-            code::DUPLICATE_TABLE,
-            format!("relation \"{}\" already exists, skipping", place.name),
-        );
+        let message = format!("relation \"{}\" already exists, skipping", place.name);
+        tx.send_notice(code::DUPLICATE_TABLE, message);
         return Ok(());
     }
     if !create.inherits.is_empty() && create.partition_by.is_some() {
@@ -60,10 +58,10 @@ pub(crate) fn make_table(
     };
     let (mut constraints, mut after) = (CollectedConstraints::default(), PendingLikeObjects::default());
     let mut columns = Vec::with_capacity(create.elements.len());
-    let mut said = Vec::new();
+    let mut column_options = Vec::new();
     for element in &create.elements {
         match element {
-            TableElement::Column(column) if column.type_name.is_none() => said.push(column),
+            TableElement::Column(column) if column.type_name.is_none() => column_options.push(column),
             TableElement::Column(column) => {
                 columns.push(new_column(&scope, column, columns.len(), &place.name, &mut constraints)?);
             }
@@ -78,12 +76,12 @@ pub(crate) fn make_table(
         columns = merge_parents(tx, &parents, columns, &mut constraints)?;
     }
     if let Some(partition) = &partition {
-        columns = columns_of_partition(&scope, &partition.parent, &said, &mut constraints)?;
+        columns = columns_of_partition(&scope, &partition.parent, &column_options, &mut constraints)?;
     }
 
     let mut relation = NewRelation::new(kind, place.namespace, &*place.name, tx.session_info.user_oid());
     if let Some(of) = create.of_type.as_ref().map(|name| typed_table::lock_type(tx, name)).transpose()? {
-        columns = typed_table::columns_of(&scope, &of, &said, &mut constraints)?;
+        columns = typed_table::columns_of(&scope, &of, &column_options, &mut constraints)?;
         relation.of_type = of.class.reltype;
     }
     relation.columns = columns;

@@ -1,0 +1,62 @@
+//! Fetches in progress, and the guards that clean up after them.
+
+use super::{BufferPool, fetch_ahead};
+use crate::WaitEvent;
+use parking_lot::{Condvar, Mutex};
+use redoubt_page::PageId;
+use std::sync::Arc;
+
+/// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
+pub(super) struct InFlightFetch {
+    /// For a prefetch, its batch, until some thread takes it to complete it.
+    pub(super) batch: Mutex<Option<fetch_ahead::Batch>>,
+    /// The wait event that waiting sessions report.
+    pub(super) event: WaitEvent,
+    done: Mutex<bool>,
+    finished: Condvar,
+}
+
+impl InFlightFetch {
+    pub(super) fn new(event: WaitEvent) -> Arc<Self> {
+        Arc::new(Self { batch: Mutex::default(), event, done: Mutex::default(), finished: Condvar::new() })
+    }
+
+    pub(super) fn completion_guard(&self) -> FetchCompletionGuard<'_> {
+        FetchCompletionGuard(self)
+    }
+
+    pub(super) fn wait(&self) {
+        let mut done = self.done.lock();
+        while !*done {
+            self.finished.wait(&mut done);
+        }
+    }
+}
+
+/// A guard that wakes the threads waiting for a fetch, whether it succeeds or fails.
+pub(super) struct FetchCompletionGuard<'a>(&'a InFlightFetch);
+
+impl Drop for FetchCompletionGuard<'_> {
+    fn drop(&mut self) {
+        *self.0.done.lock() = true;
+        self.0.finished.notify_all();
+    }
+}
+
+/// A guard that removes the page's `loading` entry, whether the fetch succeeds or fails.
+pub(super) struct LoadingEntryGuard<'a> {
+    pub(super) pool: &'a BufferPool,
+    pub(super) id: PageId,
+    /// Whether replay is buffering the page's records during the fetch.
+    pub(super) buffers_records: bool,
+    pub(super) is_prefetch: bool,
+}
+
+impl Drop for LoadingEntryGuard<'_> {
+    fn drop(&mut self) {
+        if self.buffers_records {
+            self.pool.inner.replay.core.lock().abandon_fetch(self.id);
+        }
+        self.pool.shard(self.id).table.write().loading.remove(&self.id);
+    }
+}

@@ -1,0 +1,38 @@
+//! Encodes the state blocks that begin each chunk.
+
+use super::block::{BlockKind, MAX_NODES};
+use super::entry::CopySet;
+use super::ring::WriteGroup;
+use redoubt_page::PgId;
+use redoubt_protocol::{SegmentId, SharedBytes};
+
+/// The size of a state block's own header, which holds the number of parts and each node's block count in the previous
+/// generation.
+pub const STATE_HEADER_BYTES: usize = 4 + 4 * MAX_NODES;
+
+/// Returns one write group for each part of each node's state.
+pub(super) fn state_groups(states: &[Vec<Vec<u8>>], counts_before: &[u32; MAX_NODES]) -> Vec<WriteGroup> {
+    let mut groups = Vec::new();
+    for (slot, parts) in states.iter().enumerate() {
+        let count = u32::try_from(parts.len()).expect("a state has few parts");
+        for part in parts {
+            let mut copies = CopySet::default();
+            copies.insert(slot);
+            let mut body = Vec::with_capacity(STATE_HEADER_BYTES + part.len());
+            body.extend_from_slice(&count.to_le_bytes());
+            counts_before.iter().for_each(|count| body.extend_from_slice(&count.to_le_bytes()));
+            body.extend_from_slice(part);
+            groups.push(WriteGroup {
+                kind: BlockKind::State,
+                copies,
+                segments: [SegmentId::new(0); MAX_NODES],
+                pg: PgId::new(0),
+                positions: None,
+                body: SharedBytes::from(body),
+                compressed: None,
+                record_count: 0,
+            });
+        }
+    }
+    groups
+}
