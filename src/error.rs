@@ -44,19 +44,19 @@ pub(crate) enum Error {
     #[error("the cluster is not encrypted, but a master key is set")]
     UnexpectedMasterKey,
     #[error(
-        "the cluster is encrypted with master key {0}; REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND must give that first"
+        "the cluster is encrypted with master key {0}; it must be the first key in REDOUBT_KEY_FILE or REDOUBT_KEY_COMMAND"
     )]
     WrongMasterKey(String),
-    #[error("--advertise: \"{0}\" resolves to no address at which others reach this machine")]
+    #[error("--advertise: \"{0}\" does not resolve to an address at which other machines can reach this one")]
     UnresolvedHost(String),
-    #[error("a failover is under way")]
+    #[error("a failover is in progress")]
     FailoverUnderWay,
     #[error("there is no reader to fail over to")]
     NoReader,
     #[error("the new binary has {installed}, and the cluster {running}; stop it to upgrade")]
     IncompatibleFormats { installed: String, running: String },
     /// A standby may be missing commits of its primary, for the wrapped reason.
-    #[error("{0}; --allow-data-loss promotes with what has arrived")]
+    #[error("{0}; --allow-data-loss promotes with the log received so far")]
     MayLoseData(Box<Error>),
     /// The volume has pages from two points in time. It was last consistent at `origin`.
     #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", PgLsn(*origin))]

@@ -146,7 +146,7 @@ fn add_reverse_replication(options: &Options) -> Result<Option<cutover::Verifica
     // The cluster may be in use, and the slot lacks the changes made before it was created.
     let compared = import
         .verify_again(&schema)
-        .context("the way back is open, but may lack rows until --go-back --recopy; --abort closes it")?;
+        .context("reverse replication is running, but the source may lack rows until --go-back --recopy; --abort stops it")?;
     Ok(Some(compared.summary(report)))
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn abort(options: &Options) -> Result<AbortedOperation> {
         return if had_way_back {
             Ok(AbortedOperation::ReverseReplication)
         } else {
-            Err("no import into this database is under way".into())
+            Err("no import into this database is in progress".into())
         };
     }
     journal.check_source(&replication::identify(options, &mut source)?)?;

@@ -85,7 +85,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
     static BINARY: OnceLock<Option<PathBuf>> = OnceLock::new();
     // A chroot may have no /proc.
     let find = || std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(PathBuf::from));
-    Ok(BINARY.get_or_init(find).clone().ok_or("this program cannot be found")?)
+    Ok(BINARY.get_or_init(find).clone().ok_or("could not find this program's executable")?)
 }
 
 /// Runs `work` on a new thread, or on the calling thread if a new one cannot be created.

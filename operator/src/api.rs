@@ -228,7 +228,7 @@ pub enum Source {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
     rule("has(self.cluster) != has(self.archive)", "give either cluster or archive"),
-    rule("has(self.archive) == has(self.folder)", "archive and folder go together"),
+    rule("has(self.archive) == has(self.folder)", "archive and folder must be given together"),
     rule(
         "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1",
         "give at most one of time, lsn, restorePoint and snapshot",
@@ -307,7 +307,7 @@ pub struct ClusterStatus {
 /// What to keep.
 #[derive(CustomResource, Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "redoubt.dev", version = "v1alpha1", kind = "Snapshot", namespaced, status = "SnapshotStatus")]
-#[kube(category = "redoubt", doc = "A moment that a Cluster's archive keeps until this object is deleted.")]
+#[kube(category = "redoubt", doc = "A point in time that a Cluster's archive keeps until this object is deleted.")]
 #[kube(
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(

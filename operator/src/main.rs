@@ -103,7 +103,7 @@ async fn run(server_image: &str, namespace: Option<&str>) -> Result<(), Box<dyn 
 }
 
 fn retry<K: Object>(object: Arc<K>, error: &error::Error, _: Arc<Operator>) -> Action {
-    tracing::warn!(namespace = object.namespace(), name = object.name_any(), %error, "a pass has failed");
+    tracing::warn!(namespace = object.namespace(), name = object.name_any(), %error, "reconciliation failed");
     Action::requeue(Duration::from_secs(5))
 }
 

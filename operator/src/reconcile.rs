@@ -165,9 +165,9 @@ impl ReconcilePass<'_> {
 
     fn readiness(&self) -> Result {
         match self.serving_writer() {
-            None => Err(Error::Waiting("no writer serves".into())),
+            None => Err(Error::Waiting("no writer is serving".into())),
             Some(_) if !self.record.progress.has_roles => {
-                Err(Error::Waiting("the roles and databases are not made yet".into()))
+                Err(Error::Waiting("the roles and databases are not created yet".into()))
             }
             Some(_) => Ok(()),
         }
@@ -175,7 +175,7 @@ impl ReconcilePass<'_> {
 
     fn archiving(&self) -> Result {
         let archiver = self.view.report().and_then(|report| report.writer()?.archiver.as_ref());
-        let archiver = archiver.ok_or_else(|| Error::Waiting("no writer archives".into()))?;
+        let archiver = archiver.ok_or_else(|| Error::Waiting("no writer is archiving".into()))?;
         archiver
             .error
             .iter()

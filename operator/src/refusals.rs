@@ -42,7 +42,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
             ["superuser", "metadata", "public", "none"].contains(&name) || name.starts_with("pg_");
         refuse_if(is_reserved, format!("roles: the name {name} is reserved"))?;
         let needs_login = name == SUPERUSER || role.password_secret.is_some();
-        refuse_if(needs_login && !role.can_log_in(), format!("roles: {name} needs its login"))?;
+        refuse_if(needs_login && !role.can_log_in(), format!("roles: {name} must be allowed to log in"))?;
     }
     if let Some(zones) = spec.zones.as_ref().filter(|zones| !zones.is_empty()) {
         let needed = spec.zone_letters().len();
@@ -104,14 +104,14 @@ pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Re
     let new = printed.lines().next().unwrap_or_default();
     let directory =
         |formats: &str| formats.strip_prefix("directory ")?.split(',').next()?.parse::<u32>().ok();
-    refuse_if(directory(new).is_none(), format!("the image does not tell its formats: {new:?}"))?;
+    refuse_if(directory(new).is_none(), format!("the image did not report its formats: {new:?}"))?;
     refuse_if(
         directory(new) < directory(running),
         format!("the image ({new}) is too old for the data ({running})"),
     )?;
     refuse_if(
         !running.is_empty() && running != new && !allows_downtime,
-        format!("the image ({new}) cannot run beside the present one ({running}); set allowDowntime"),
+        format!("the image ({new}) cannot run alongside the current one ({running}); set allowDowntime"),
     )?;
     Ok(new.into())
 }

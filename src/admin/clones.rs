@@ -25,7 +25,7 @@ pub(crate) fn detach(dir: &Path) -> Result<()> {
             State::Detaching { error: Some(error) } => return Err(Error::Rejected(error)),
             _ if Status::query(&directory)?.writer.is_none() => {
                 return Err(Error::Unavailable(
-                    "the writer is not running; the next one goes on detaching".into(),
+                    "the writer is not running; detaching continues when the next writer starts".into(),
                 ));
             }
             _ => thread::park_timeout(POLL_INTERVAL),

@@ -54,7 +54,7 @@ impl Maintenance {
     pub(super) fn open(dir: &Path, overrides: &[String]) -> Result<Self> {
         let directory = DataDirectory::read(dir)?;
         if directory.member().is_some_and(|machine| machine.is_node) {
-            return Err("a storage node may not write the volume; name the directory of an instance".into());
+            return Err("a storage node cannot write to the volume; specify the directory of an instance".into());
         }
         let running = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
             Err(error @ Error::NoResponse(_)) => return Err(error),
@@ -118,10 +118,10 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
         Err(error @ Error::NoResponse(_)) if instance.is_none() => Err(error),
         // A server of an earlier release does not respond to this request.
         Err(error) if error.class() == ErrorClass::Unavailable => {
-            tracing::warn!(%error, "it is unverified that the server can start again");
+            tracing::warn!(%error, "could not verify that the server can restart");
             Ok(())
         }
-        answer => answer.context("the server is not stopped"),
+        answer => answer.context("the server was left running"),
     }
 }
 
@@ -173,7 +173,7 @@ pub(crate) fn promote(dir: &Path, allow_data_loss: bool) -> Result<standby::Prom
 /// Stops a running cluster and runs `work`. The cluster restarts whatever the outcome.
 fn while_suspended<T>(directory: &Path, work: impl FnOnce() -> T) -> Result<T> {
     let lock = File::create(directory.join(MAINTENANCE_FILE))?;
-    lock.try_lock().map_err(|_| "another backtrack or upgrade is under way")?;
+    lock.try_lock().map_err(|_| "another backtrack or upgrade is in progress")?;
     supervisor_socket::request::<()>(directory, &Request::Suspend)?;
     progress::step("cluster-stopped");
     Ok(work())
@@ -195,7 +195,7 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     let outcome = || match AwakeGuard::acquire(directory, None).is_ok_and(has_writer) {
         true => Some(Ok(())),
         false => {
-            pid.is_some_and(has_ended).then(|| Err("the server did not start again; its log says why".into()))
+            pid.is_some_and(has_ended).then(|| Err("the server did not restart; see its log".into()))
         }
     };
     // A supervisor may stay alive while its instance keeps failing, so its CPU time counts as progress only until it

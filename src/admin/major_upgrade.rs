@@ -45,7 +45,7 @@ pub(crate) fn run(
     let dir = Path::new(place);
     let cluster = Maintenance::open(dir, overrides)?;
     if cluster.directory.is_standby() {
-        return Err("a standby follows the upgrade of its primary".into());
+        return Err("a standby is upgraded by upgrading its primary".into());
     }
     if cluster.running.as_ref().is_some_and(|running| running.formats != super::upgrade::formats()) {
         return Err("the cluster runs another release of Redoubt; restart it with this one first".into());
@@ -106,11 +106,11 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
 fn copy_catalogs_offline(cluster: &Maintenance) -> Result<CatalogCopy> {
     let dir = cluster.directory.path();
     if cluster.running.is_some() || cluster.directory.member().is_some() {
-        return Err(Error::Unavailable("no writer runs in this directory; check where it runs".into()));
+        return Err(Error::Unavailable("no writer is running in this directory; run the check in the writer's directory".into()));
     }
     if directory::is_of_older_format(dir) {
         return Err(
-            "reading this directory would convert it to the present format; start it once first".into()
+            "reading this directory would convert it to the current format; start the server once first".into()
         );
     }
     offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
@@ -152,7 +152,7 @@ fn try_upgrade(
     let from = PostgresVersion::current();
     let blockers = if from > to {
         return Err(
-            format!("the cluster is of PostgreSQL {from}; only a backtrack or a restore leads back").into()
+            format!("the cluster is at PostgreSQL {from}; only a backtrack or a restore can downgrade it").into()
         );
     } else if from == to {
         Vec::new()

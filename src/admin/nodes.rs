@@ -116,8 +116,8 @@ impl Nodes {
                 changed = Instant::now();
             } else if changed.elapsed() >= limit {
                 return Err(Error::Unavailable(format!(
-                    "no segment has left node {id} within {} s; the drain goes on while a writer runs. \
-                     See redoubt status, and run this again to wait longer",
+                    "no segment has left node {id} within {} s; the drain continues while a writer is \
+                     running. See redoubt status, and run this again to wait longer",
                     limit.as_secs()
                 )));
             }

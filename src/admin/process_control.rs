@@ -81,7 +81,7 @@ pub(crate) fn reload(dir: &Path, limit: Duration) -> Result<()> {
     servers.iter().try_for_each(|server| server.signal(Signal::HUP))?;
     let status = Status::query_dir(dir).unwrap_or_default();
     let loaded = load_settings(dir, &status);
-    loaded.context("the server keeps its present settings")?.iter().for_each(settings::warn_of_unknown);
+    loaded.context("the server keeps its current settings")?.iter().for_each(settings::warn_of_unknown);
     for name in status.pending_restart(dir) {
         tracing::warn!("parameter \"{name}\" cannot be changed without restarting the server");
     }

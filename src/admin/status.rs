@@ -108,7 +108,7 @@ impl Status {
     pub(crate) fn with_members(self, topology: &Topology) -> Self {
         let members = topology.machine().and_then(|machine| {
             RegisteredMember::all(machine)
-                .inspect_err(|error| tracing::warn!(%error, "the members are not listed"))
+                .inspect_err(|error| tracing::warn!(%error, "could not list the members"))
                 .ok()
         });
         Self { members, ..self }
@@ -138,7 +138,7 @@ impl Status {
                         router_hangs = matches!(error, Error::NoResponse(_));
                         if router_hangs { Overview::from_any_router(machine) } else { Err(error) }
                     })
-                    .inspect_err(|error| tracing::warn!(%error, "other machines were not asked"))
+                    .inspect_err(|error| tracing::warn!(%error, "could not query the other machines"))
                     .unwrap_or_default(),
                 Vec::from_iter(control::query(&home(MemberName::Node(NodeId::new(machine.id))))),
             ),

@@ -122,7 +122,7 @@ impl RunningArchiver {
 }
 
 fn log_snapshot(name: &str, lsn: Lsn) {
-    tracing::info!(target: "event::backup", lsn = %PgLsn(lsn), "the snapshot {name:?} is taken");
+    tracing::info!(target: "event::backup", lsn = %PgLsn(lsn), "created snapshot {name:?}");
 }
 
 /// Opens the archive that `place` refers to: the archive of a data directory, or an archive given by its own location.
@@ -153,10 +153,10 @@ pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<
     });
     let lost = archive
         .lost_log_end()
-        .map(|end| format!("the archive has lost its end: it once reached LSN {}", PgLsn(end)));
+        .map(|end| format!("the end of the archive is missing: it previously reached LSN {}", PgLsn(end)));
     let is_stale =
         archive.owner_epoch().is_some_and(|epoch| Some(epoch) < location::last_epoch(Path::new(place)));
-    let stale = is_stale.then_some("the cluster's last writer has not reached this archive; redoubt.archive_location must be a place that all machines share");
+    let stale = is_stale.then_some("the cluster's last writer has not written to this archive; redoubt.archive_location must be shared by all machines");
     behind.or(lost).or(stale.or(archive.departure_reason()).map(String::from))
 }
 
@@ -219,7 +219,7 @@ pub(crate) fn start(volume: &Volume, instance: &Arc<Instance>, directory: &Path)
         None => call.respond_with_error(Error::Unavailable("the archiver has stopped".into())),
     };
     if let Err(error) = requests::serve(directory, SOCKET, answer) {
-        tracing::warn!(%error, "no socket for the archiver: ctl will make no base backups or snapshots");
+        tracing::warn!(%error, "could not open the archiver's socket: ctl cannot make base backups or snapshots");
     }
     instance.set_archiver(Box::new(SessionArchiver(archiver, directory.into())));
     *RUNNING_ARCHIVER.lock().expect("nothing panics under it") = Some(running);
@@ -256,7 +256,7 @@ pub(crate) fn stop(stop: StopReason) {
             tracing::warn!(%error, "could not write \"{BEHIND_FILE}\"");
         }
     } else if !is_done {
-        tracing::warn!("the archive has every commit, but does not say that the server has stopped");
+        tracing::warn!("the archive has every commit, but the server's shutdown is not recorded in it");
     }
 }
 
@@ -267,7 +267,7 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
         (running.archiver.status(), running.restore_tests.record(), running.visibility_problems());
     warnings.extend(drills.error.iter().map(|error| format!("the last drill has failed: {error}")));
     warnings.extend(Some(status.unrepaired_count).filter(|count| *count > 0).map(|count| {
-        format!("damaged objects that could not be replaced: {count}; redoubt ctl backup verify names them")
+        format!("damaged objects that could not be replaced: {count}; redoubt ctl backup verify lists them")
     }));
     Some(ArchiverStatus {
         proven: drills.verified_point().map(Into::into),
@@ -277,7 +277,7 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
         failures: status.failed_count,
         error: status
             .error
-            .or(status.maintenance_error.map(|error| format!("the log is archived, but: {error}"))),
+            .or(status.maintenance_error.map(|error| format!("the log is archived, but archive maintenance failed: {error}"))),
     })
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDire
     std::fs::create_dir_all(&folder)?;
     let (lock, scratch) = (std::fs::File::open(&folder)?, folder.join(SCRATCH));
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
-        return Err("another backtrack or upgrade is under way".into());
+        return Err("another backtrack or upgrade is in progress".into());
     }
     let rehearsed = read_old_images(place, target, directory, None, &scratch, is_resumed).map(drop);
     let _in_vain = std::fs::remove_dir_all(&folder);

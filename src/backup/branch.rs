@@ -63,17 +63,17 @@ pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
         {
             for slot in engine.txns().slots() {
                 tracing::warn!(
-                    "replication slot \"{}\" refuses a client that may have later commits",
+                    "replication slot \"{}\" will reject clients that may have received later commits",
                     slot.definition.name
                 );
             }
             for name in instance.subscription_names()? {
-                tracing::warn!("subscription \"{name}\" is held; the server's log will say how to go on");
+                tracing::warn!("subscription \"{name}\" is suspended; the server's log will explain how to resume it");
             }
         }
         wait_for_all_records(volume)
     };
-    open().context("the resulting volume does not open")
+    open().context("could not open the resulting volume")
 }
 
 /// Marks replication slots and subscriptions if this writer is the first on a new branch. Must be called before
@@ -92,7 +92,7 @@ pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<(
 /// the files can be fixed by hand.
 pub(crate) fn check_files(dir: &Path) -> Result<()> {
     let checked = dry_run::check_files(dir, &[], PostgresVersion::current())
-        .context("the data are in place, but no server starts until this is corrected");
+        .context("the data is in place, but the server cannot start until this is corrected");
     // Files that access rules refer to are never archived. The user has to copy them in after every such restore.
     let refers_to_files = |name: &&str| {
         let text = std::fs::read_to_string(dir.join(name)).unwrap_or_default();

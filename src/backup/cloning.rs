@@ -236,7 +236,7 @@ pub(crate) fn create_volume(
 pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrigin>, String> {
     move || match CachedOrigin::open(&dir.join(ORIGIN_DIR)) {
         Ok(origin) => Ok(Arc::new(origin) as _),
-        Err(error) => Err(format!("it is a clone, and cannot do without its origin: {error}")),
+        Err(error) => Err(format!("it is a clone, and its origin is required: {error}")),
     }
 }
 

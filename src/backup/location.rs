@@ -84,7 +84,7 @@ pub(crate) fn write_file(dir: &Path, folder: &str) {
     if folder_from_file(dir).as_deref() != Some(folder)
         && let Err(error) = directory::write_durably(&dir.join(FILE), &format!("{folder}\n"))
     {
-        tracing::warn!(%error, "the archive's location was not noted in \"{FILE}\"");
+        tracing::warn!(%error, "could not record the archive's location in \"{FILE}\"");
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
         let tell = move || {
             for attempt in 0..attempts {
                 let Err(error) = record_departure(&place, volume.volume_epoch()) else { break };
-                tracing::warn!(%error, "standbys of the former archive do not know that it is no longer written");
+                tracing::warn!(%error, "could not mark the former archive as no longer in use; its standbys will not notice the change");
                 thread::park_timeout(Duration::from_secs(1 << attempt));
             }
             let _left_to_the_next_writer =

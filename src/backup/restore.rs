@@ -143,7 +143,7 @@ pub(crate) fn remaining_target(
         if let Some((archive, lsn)) = reservation.source {
             let lsn = PgLsn(Lsn::new(lsn));
             tracing::warn!(
-                "an earlier command has filled the cluster from \"{archive}\" at LSN {lsn}; this one only finishes the directory"
+                "an earlier command already loaded the cluster from \"{archive}\" at LSN {lsn}; only completing the directory"
             );
         }
         let _absent = fs::remove_dir_all(dir.join(DOWNLOADS_DIR));
@@ -181,7 +181,7 @@ pub(crate) fn check_same_source_and_target(
     }
     let lsn = PgLsn(Lsn::new(lsn));
     Err(format!(
-        "an earlier command has filled the cluster from \"{source}\" at LSN {lsn}; add --if-missing to keep that, or make a new cluster"
+        "an earlier command already loaded the cluster from \"{source}\" at LSN {lsn}; add --if-missing to keep that, or make a new cluster"
     )
     .into())
 }
@@ -205,7 +205,7 @@ pub(crate) fn create_atomically<T>(
         });
     let downloads = dir.join(DOWNLOADS_DIR);
     if report.as_ref().is_err_and(|error| error.class() == ErrorClass::Unavailable) && downloads.exists() {
-        tracing::info!("what was fetched stays in \"{}\"; repeat the command to go on", dir.display());
+        tracing::info!("the data fetched so far is kept in \"{}\"; repeat the command to resume", dir.display());
     } else {
         let _absent = fs::remove_dir_all(downloads);
     }

@@ -66,7 +66,7 @@ pub(crate) fn run(
     }
     let salvage = block_on(Salvage::survey(&shards)).map_err(|error| error.to_string())?;
     let control = block_on(salvage.page(PageId::new(0))).filter(|page| page.is_initialised()).ok_or(
-        "none of these nodes has the volume's first page; it takes a full segment of protection group 0",
+        "none of these nodes has the volume's first page; a full segment of protection group 0 is required",
     )?;
     let segment_pages = salvage.geometry.segment_pages();
     restore::check_openable(
@@ -104,7 +104,7 @@ fn open_nodes(source: &Path, locks: &mut Vec<DirectoryLock>) -> Result<Vec<Salva
             match block_on(SalvagedShard::open(Rc::new(storage), cipher)) {
                 Ok(shard) => shards.push(shard),
                 Err(ShardError::Absent) => {}
-                Err(error) => tracing::warn!(%error, "a shard in \"{}\" is left out", files.display()),
+                Err(error) => tracing::warn!(%error, "skipping a shard in \"{}\"", files.display()),
             }
         }
     }

@@ -117,13 +117,13 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let is_released = backups::release_clone(&which.place, &name)?;
             let text = format!(
                 "the archive {} for {name}\n",
-                if is_released { "no longer keeps anything" } else { "has nothing" }
+                if is_released { "has released its hold" } else { "has no hold" }
             );
             output::json_or_text(which.json, &json!({ "clone": name, "released": is_released }), &text)
         }
         Arguments::Release { id: HoldSelector::Number(id), which } => {
             backups::release_hold(&which.place, id)?;
-            output::json_or_text(which.json, &json!({ "id": id }), &format!("hold {id} is released\n"))
+            output::json_or_text(which.json, &json!({ "id": id }), &format!("released hold {id}\n"))
         }
         Arguments::Drill(ArchiveArguments { place, json }) => {
             redoubt_archive::enable_long_retries();
@@ -131,7 +131,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let ArchivePoint { time, lsn } = &drilled.proven;
             let mut text =
                 format!("proven at {time} (LSN {lsn}): {} pages equal the volume's\n", drilled.pages);
-            text.extend(drilled.warnings.iter().map(|warning| format!("for older moments, {warning}\n")));
+            text.extend(drilled.warnings.iter().map(|warning| format!("for earlier points in time, {warning}\n")));
             output::json_or_text(json, &drilled, &text)
         }
         Arguments::Destroy { place } => output::line(if backups::destroy(&place)? {
@@ -150,14 +150,14 @@ fn verify(place: &str, json: bool) -> Result<()> {
     let mut lines = problems.clone();
     lines.extend(unverified.iter().map(|reason| format!("unverified: {reason}")));
     if lines.is_empty() {
-        lines.push(format!("{objects} objects and {snapshots} snapshots are sound"));
+        lines.push(format!("{objects} objects and {snapshots} snapshots are valid"));
     }
     lines.extend(warning.iter().map(|warning| format!("warning: {warning}")));
     output::json_or_text(json, &report, &(lines.join("\n") + "\n"))?;
     match (problems.is_empty(), unverified.is_empty()) {
         (false, _) => Err(Error::ArchiveDamaged(location.clone())),
         (true, false) => Err(Error::Unavailable(format!(
-            "archive \"{location}\" is unverified: not all of it could be read"
+            "could not verify archive \"{location}\": part of it could not be read"
         ))),
         (true, true) => Ok(()),
     }

@@ -42,7 +42,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let differences = SharedConfig::for_directory(&directory)?.differences_from_store()?;
             let lines: String = differences.iter().map(|difference| difference.to_string() + "\n").collect();
             let text =
-                if lines.is_empty() { "this directory has the cluster's configuration\n" } else { &lines };
+                if lines.is_empty() { "this directory's configuration matches the cluster's\n" } else { &lines };
             output::json_or_text(json, &serde_json::json!({ "differences": differences }), text)
         }
         Arguments::Replace { directory } => {
@@ -57,7 +57,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         Arguments::Publish { directory } => {
             Topology::detect(&directory)?;
             shared_config::publish(&directory)?;
-            output::line("the cluster has this directory's configuration")
+            output::line("published this directory's configuration to the cluster")
         }
     }
 }

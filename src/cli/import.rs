@@ -83,12 +83,12 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
         print_findings(&import::check(&options)?)
     } else if arguments.abort {
         output::line(match import::abort(&options)? {
-            AbortedOperation::Import => "The import is given up. The target's copy may be incomplete.",
-            AbortedOperation::ReverseReplication => "The way back is closed, and its slot is removed.",
+            AbortedOperation::Import => "The import was aborted. The target's copy may be incomplete.",
+            AbortedOperation::ReverseReplication => "Reverse replication is stopped, and its slot is removed.",
         })
     } else if arguments.go_back {
         output::line(import::switch_back(&options)?)?;
-        output::line("The source has the cluster's rows again, and the way back is closed.")
+        output::line("The source has the cluster's rows again, and reverse replication is stopped.")
     } else if arguments.cutover {
         output::line(import::cut_over(&options)?)?;
         output::line(match arguments.way_back {
@@ -106,7 +106,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 fn with_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
     let overrides = connection::parse(&key_words.unwrap_or_default())?;
     if overrides.get("password").is_some() {
-        return Err("it takes no password; that of the command's own connection is used".into());
+        return Err("a password is not allowed here; the password of the command's own connection is used".into());
     }
     connection::parse(&format!("{} {}", info.to_text(), overrides.to_text()))
 }

@@ -39,10 +39,10 @@ pub(super) fn run(Arguments { directory, node, page, lsn, log }: Arguments) -> R
 
 /// Parses an inclusive range `FROM..TO`.
 fn parse_lsn_range(text: &str) -> Result<(Lsn, Lsn)> {
-    let (from, to) = text.split_once("..").ok_or("a stretch is FROM..TO")?;
+    let (from, to) = text.split_once("..").ok_or("expected a range of the form FROM..TO")?;
     let number = |text: &str| text.trim().parse().map(|PgLsn(lsn)| lsn);
     let (from, to) = (number(from)?, number(to)?);
-    if from > to { Err("a stretch begins before it ends".into()) } else { Ok((from, to)) }
+    if from > to { Err("the start of the range must be before its end".into()) } else { Ok((from, to)) }
 }
 
 #[cfg(test)]

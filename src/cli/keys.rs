@@ -46,7 +46,7 @@ fn describe(KeyStatus { data_key_master, origin, archive, is_standby }: &KeyStat
         text += &format!("\nits archive also needs master key {id}");
     }
     if archive.is_none() {
-        text += "\nits archive was not checked: that needs every key that has written to it";
+        text += "\nits archive was not checked: that needs every key that the archive was written with";
     }
     if *is_standby {
         text += "\nits primary was not checked: a standby needs every key that it archives with";

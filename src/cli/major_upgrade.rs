@@ -32,7 +32,7 @@ pub(super) fn run(Arguments { directory, to, check, settings }: Arguments) -> Re
         )));
     }
     if from == to {
-        return output::line(format!("the cluster is of PostgreSQL {to} already"));
+        return output::line(format!("the cluster is already at PostgreSQL {to}"));
     }
     if check {
         return output::line(format!("the cluster can be upgraded from PostgreSQL {from} to {to}"));

@@ -46,10 +46,10 @@ enum Action {
 /// Performs the action, then prints the updated table of nodes.
 pub(super) fn run(Arguments { action, node, directory, no_wait, timeout }: Arguments) -> Result<()> {
     if no_wait && action != Action::Drain {
-        return Err("--no-wait is for drain".into());
+        return Err("--no-wait applies only to drain".into());
     }
     if timeout.is_some() && action != Action::Drain {
-        return Err("--timeout is for drain".into());
+        return Err("--timeout applies only to drain".into());
     }
     let limit = Duration::from_secs(timeout.unwrap_or(DRAIN_TIMEOUT_S));
     let directory = DataDirectory::read(&directory)?;

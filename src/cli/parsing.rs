@@ -53,7 +53,7 @@ impl<'a> CommandTarget<'a> {
         if self.path.join("PG_VERSION").exists() && Mode::detect(self.path).is_none() {
             let dir = self.path.display();
             return Err(format!(
-                "directory \"{dir}\" is PostgreSQL's; name another with -D, and move data with redoubt import"
+                "directory \"{dir}\" is a PostgreSQL data directory; name another with -D, and move data with redoubt import"
             )
             .into());
         }

@@ -188,7 +188,7 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     )?;
     let done = if standby { "the standby begins at" } else { "restored to" };
     let rest = if on_demand {
-        "it needs the archive until it has filled its nodes; redoubt ctl detach waits for that\n"
+        "it needs the archive until all pages are copied to its nodes; redoubt ctl detach waits for that\n"
     } else {
         ""
     };

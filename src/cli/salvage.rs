@@ -50,11 +50,11 @@ fn describe(report: &Report) -> String {
         );
         lines.extend((*missing_pages > 0).then(|| format!("group {pg}: {missing_pages} pages are missing")));
         lines.extend(
-            (*newer_pages > 0).then(|| format!("group {pg}: {newer_pages} pages are of a later moment")),
+            (*newer_pages > 0).then(|| format!("group {pg}: {newer_pages} pages are from a later point in time")),
         );
     }
     lines.push(match report.consistent {
-        true => "the copy is consistent, and has every commit up to there\n".into(),
+        true => "the copy is consistent, and has every commit up to that point\n".into(),
         false => "the copy is NOT consistent: dump what can be read, and check it\n".into(),
     });
     lines.join("\n")

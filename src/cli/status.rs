@@ -135,7 +135,7 @@ fn summary(status: &Status, writer: &WriterStatus) -> String {
     if writer.damaged_reads > 0 {
         out += &row(
             "damage",
-            format!("met in {} of this writer's reads; check the nodes' disks", writer.damaged_reads),
+            format!("found in {} of this writer's reads; check the nodes' disks", writer.damaged_reads),
         );
     }
     out.extend(
@@ -172,7 +172,7 @@ fn tables(status: &Status) -> Vec<String> {
     let [vdl, vcl, next, floor] =
         [writer.vdl, writer.vcl, writer.next_lsn, writer.read_floor].map(format_lsn);
     let numbering = if status.mode == TopologyKind::Embedded {
-        "its nodes run inside the writer, and count from 0\n"
+        "its nodes run inside the writer, and are numbered from 0\n"
     } else {
         ""
     };
@@ -199,11 +199,11 @@ fn describe_fault_tolerance(
     FaultTolerance { writes, data }: FaultTolerance,
 ) -> String {
     match mode {
-        _ if data < 0 => "nothing: too few nodes answer to vouch for the data".into(),
+        _ if data < 0 => "nothing: too few nodes answer to confirm that the data is intact".into(),
         _ if writes < 0 => "no further failure, and commits wait for nodes".into(),
         _ if copies == Some(1) => "a crash, but no damage to its one copy".into(),
         TopologyKind::Embedded => "damage to copies, but not the loss of their one disk".into(),
-        _ => format!("further node failures: {writes} with commits going on, {data} without loss"),
+        _ => format!("further node failures: {writes} without blocking commits, {data} without data loss"),
     }
 }
 

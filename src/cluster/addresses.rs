@@ -67,7 +67,7 @@ impl Address {
         let port = settings.int(Parameter::Port) as u16;
         let last = port
             .checked_add(1 + MAX_INSTANCES)
-            .ok_or("the port is too high to leave room for the instances' own")?;
+            .ok_or("the port is too high to leave room for the per-instance ports above it")?;
         let mut addresses = vec![
             Self::bind("cluster", port, Target::Writer, settings)?,
             Self::bind("reader", port + 1, Target::Readers, settings)?,
@@ -78,7 +78,7 @@ impl Address {
         for custom in &start.endpoint {
             if (port..=last).contains(&custom.port) {
                 return Err(
-                    format!("{} address: ports {port} to {last} are the cluster's own", custom.name).into()
+                    format!("{} address: ports {port} to {last} are reserved for the cluster", custom.name).into()
                 );
             }
             addresses.push(Self::bind(
@@ -93,7 +93,7 @@ impl Address {
         if let Some(console) = web::writer_console(settings)? {
             if (port..=last).contains(&console.port()) {
                 return Err(format!(
-                    "redoubt.writer_console_port: ports {port} to {last} are the cluster's own"
+                    "redoubt.writer_console_port: ports {port} to {last} are reserved for the cluster"
                 )
                 .into());
             }

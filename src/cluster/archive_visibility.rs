@@ -79,7 +79,7 @@ fn newest_object(dir: &Path) -> Option<(Location, ObjectName)> {
 
 fn stale_archive_message(folder: &Location, newest: &ObjectName) -> String {
     format!(
-        "\"{folder}\" is stale: it lacks what the writer has archived at LSN {}; redoubt.archive_location must be a place that all machines share",
+        "\"{folder}\" is stale: it lacks what the writer has archived at LSN {}; redoubt.archive_location must be shared by all machines",
         PgLsn(newest.upto)
     )
 }

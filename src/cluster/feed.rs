@@ -352,7 +352,7 @@ impl Feed {
                     let mut messages = [Arc::new(stream::encode(&first, &records))].into_iter().chain(queue);
                     let _reader_has_gone = messages.try_for_each(|message| (&*socket).write_all(&message));
                 }
-                Err(error) => tracing::warn!(%error, "a reader cannot go on from where it is"),
+                Err(error) => tracing::warn!(%error, "a reader cannot resume from its current log position"),
             }
             let _closed_already = socket.shutdown(Shutdown::Both);
             Ok(())
@@ -395,7 +395,7 @@ impl Feed {
         let pressure = self.roster.pressure(self.state.now_ms());
         self.log.follower.set_backpressure(pressure.map(Backpressure::Measured), 5 * MAX_FRAME_INTERVAL);
         for reader in self.roster.overdue(self.state.now_ms()) {
-            tracing::warn!(target: "event::restart", "a reader is silent or too far behind, and is dropped");
+            tracing::warn!(target: "event::restart", "disconnecting a reader that is unresponsive or too far behind");
             self.evict(reader);
         }
         Ok(())

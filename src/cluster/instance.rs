@@ -238,7 +238,7 @@ impl InstanceRun {
     ) -> Result<()> {
         let lead = loop {
             replay.follow(&stream, instance)?;
-            stream = match assignments.recv().map_err(|_| "the writer has dropped this reader")? {
+            stream = match assignments.recv().map_err(|_| "the writer has disconnected this reader")? {
                 Assignment::Follow(stream) => stream,
                 Assignment::Lead(lead) => break lead,
             };

@@ -46,14 +46,14 @@ enum Entry {
 /// Stores the manifest of an instance that has handed its sessions to the router.
 pub(super) fn publish(dir: &Path, state: &State, manifest: Manifest) {
     if let Err(error) = try_publish(dir, state, manifest) {
-        tracing::warn!(%error, "the next instance is not told of the sessions; those that listen or have advisory locks end");
+        tracing::warn!(%error, "could not pass session state to the next instance; sessions that use LISTEN or advisory locks will end");
     }
 }
 
 /// Takes the manifest left for this instance, if any. Called just before the instance assumes a role.
 pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
     if let Err(error) = try_take(dir, state, role) {
-        tracing::warn!(%error, "sessions that listen or have advisory locks will end");
+        tracing::warn!(%error, "sessions that use LISTEN or advisory locks will end");
     }
 }
 

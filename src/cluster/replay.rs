@@ -115,7 +115,7 @@ impl Replay {
         // Check before any page changes: records after a barrier may remove row versions that this reader's snapshots
         // can see.
         if self.engine.space().has_exclusive_commit(records)? {
-            let message = "this reader has missed a lock, or was given up, under a writer that has ended";
+            let message = "this reader missed a lock from the previous writer, or was disconnected by it";
             return Err(PgError::new(code::SNAPSHOT_TOO_OLD, message));
         }
         self.engine.txns().set_min_borrowable_lsn(vdl);

@@ -61,7 +61,7 @@ impl HandoverFiles {
             .0
             .get_mut(number.0)
             .and_then(Option::take)
-            .ok_or("a file of the program before is missing")?)
+            .ok_or("a file from before the restart was not handed over")?)
     }
 
     pub(crate) fn take_all(&mut self, numbers: &[FileIndex]) -> Result<Vec<OwnedFd>> {
@@ -125,7 +125,7 @@ pub(crate) fn inherit(home: &Path) -> Result<InheritedSessions> {
     if let Err(error) = requests::serve(home, REPORT_SOCKET, move |(), call: RequestConnection| {
         call.respond(Ok(report.wait()))
     }) {
-        tracing::warn!(%error, "no socket for commands: ctl upgrade will not tell of the sessions");
+        tracing::warn!(%error, "could not open the command socket: ctl upgrade will not report on sessions");
     }
     Ok(inherited)
 }
@@ -146,7 +146,7 @@ impl ReservedSessions {
         Listeners::inherit(Vec::new());
         for error in sessions.into_iter().filter_map(|(socket, session)| host.resume(socket, &session).err())
         {
-            tracing::warn!(%error, "a session of the program before could not be continued");
+            tracing::warn!(%error, "could not resume a session after the restart");
         }
         report.get_or_init(|| host.wait_for_sessions(&manifest?, Duration::ZERO));
     }

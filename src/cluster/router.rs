@@ -319,7 +319,7 @@ impl Router {
                     self.connections.remove(&key);
                     self.election.on_ended(key);
                 }
-                Err(error) => tracing::warn!(%error, "a message to the router was not understood"),
+                Err(error) => tracing::warn!(%error, "the router received an invalid message"),
             }
         }
     }
@@ -409,7 +409,7 @@ impl Router {
         let is_running = |id: u16| self.own_instances().any(|seen| seen.member.id == id);
         let (id, place) = if self.admission.is_alone {
             let id = id.filter(|id| *id == self.id);
-            (id.ok_or("this directory has its instance; add another with redoubt start --join")?, 1)
+            (id.ok_or("this directory already has an instance; add another with redoubt start --join")?, 1)
         } else {
             // The lowest IDs are reserved for the instances that `redoubt start` runs itself.
             let unused = || (self.admission.readers + 2..=MAX_INSTANCES).find(|id| !is_running(*id));

@@ -84,7 +84,7 @@ fn dispatch_messages(
             RouterMessage::Members(members) => state.update_members(members),
             RouterMessage::Lead { readers } => {
                 followed.switch_to(None);
-                let events = events.take().ok_or("it was appointed twice")?;
+                let events = events.take().ok_or("this instance was appointed writer twice")?;
                 drop(assign.send(Assignment::Lead(WriterAssignment { readers, events })));
             }
             RouterMessage::Follow => {
@@ -150,7 +150,7 @@ fn accept_client(state: &State, Client { files, ends, router }: Client) {
     let host = host.with_router(router);
     let Some(file) = files.next() else { return host.receive(Ok(socket), ends) };
     if let Err(error) = read_and_zero_file(file).and_then(|session| host.resume(socket, &session)) {
-        tracing::warn!(%error, "a session of the writer before could not be continued");
+        tracing::warn!(%error, "could not resume a session of the previous writer");
     }
 }
 

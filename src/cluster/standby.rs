@@ -96,7 +96,7 @@ fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     match fs::read_to_string(dir.join(VOLUME_FILE)) {
         Ok(known) if known == folder => Ok(()),
         Ok(known) => {
-            Err(format!("{PRIMARY_FILE} names {folder}, another branch than {known}; make this standby anew")
+            Err(format!("{PRIMARY_FILE} names {folder}, a different branch from {known}; recreate this standby")
                 .into())
         }
         Err(_) => Ok(directory::write_durably(&dir.join(VOLUME_FILE), folder)?),
@@ -179,7 +179,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Service
     let _absent = fs::remove_file(dir.join(SOCKET));
     let save = || {
         if let Err(error) = following.origin.save() {
-            tracing::warn!(%error, "the origin is not saved; the next start replays its log again");
+            tracing::warn!(%error, "could not save the origin; the next start replays its log again");
         }
     };
     match following.take_stop_reason() {
@@ -253,7 +253,7 @@ fn become_primary(
         None => "later commits of the old primary are lost".into(),
     };
     let left_out =
-        if following.mirror.ends_in_backtrack() { "; an unfinished backtrack is left out" } else { "" };
+        if following.mirror.ends_in_backtrack() { "; an unfinished backtrack was ignored" } else { "" };
     let message = format!("promoted at {}; {verdict}{left_out}{doubt}", cloning::recovery_point(origin));
     tracing::info!("{message}");
     Ok(PromotionReport {

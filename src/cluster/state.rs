@@ -132,7 +132,7 @@ impl State {
         let mut pause = Duration::from_millis(1);
         while !takeover.is_complete(renewal()) {
             if self.restart_reason.borrow().is_some() {
-                return Err("another instance was appointed meanwhile".into());
+                return Err("another instance was appointed writer in the meantime".into());
             }
             self.heartbeat();
             std::thread::park_timeout(pause);

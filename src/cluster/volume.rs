@@ -112,7 +112,7 @@ impl LeasedDurability {
                 return Err(PgError::report(
                     Severity::Fatal,
                     code::ADMIN_SHUTDOWN,
-                    "this writer's lease has run out",
+                    "this writer's lease has expired",
                 ));
             }
             tokio::time::sleep(self.state.heartbeat_interval() / 16).await;

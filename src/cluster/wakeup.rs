@@ -37,7 +37,7 @@ impl AwakeGuard {
             awake,
         )
         .ok_or_else(|| {
-            Error::Unavailable("the paused cluster starts no writer; its log says why".into())
+            Error::Unavailable("the paused cluster did not start a writer; see its log".into())
         })??;
         Ok(Self { _link: link })
     }

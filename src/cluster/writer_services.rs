@@ -49,7 +49,7 @@ impl WriterServices {
         if let Err(error) = swept {
             tracing::warn!(
                 error = error.message(),
-                "temporary tables that a crash has left were not dropped"
+                "could not drop temporary tables left by a crash"
             );
         }
         // Snapshots see a commit only once it is durable, and each step must see the previous one.

@@ -120,7 +120,7 @@ pub(super) fn enrol<'a>(
     let (&Machine { is_node, id, .. }, fingerprint) = (machine, identity.fingerprint());
     let name = format!("{} {id}", if is_node { "node" } else { "instance" });
     if id > *registry.last_id(is_node) {
-        return Err(Error::Unavailable(format!("the cluster's registry does not know {name}")));
+        return Err(Error::Unavailable(format!("{name} is not in the cluster's registry")));
     }
     let at = registry.certificates.iter().position(|listed| (listed.is_node, listed.id) == (is_node, id));
     if registry.has_removed(is_node, id)

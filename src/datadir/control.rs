@@ -41,7 +41,7 @@ impl ControlSocket {
         match started {
             Ok(_) => Self { path: inode(&path).map(|own| (path, own)) },
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "no control socket: ctl status will not see this member");
+                tracing::warn!(path = %path.display(), %error, "could not open the control socket: ctl status will not show this member");
                 Self { path: None }
             }
         }

@@ -70,7 +70,7 @@ impl Credentials {
                 return Err(format!("a cluster has at most {MAX_KEYS} keys").into());
             }
             if !(1..64).contains(&role.len()) {
-                return Err("a role's name has 1 to 63 bytes".into());
+                return Err("a role name must be 1 to 63 bytes long".into());
             }
             let (id, secret) =
                 (format!("RDBT{}", token::new_secret()[..16].to_uppercase()), token::new_secret());
@@ -110,7 +110,7 @@ impl Credentials {
         if self.is_down.swap(true, Ordering::SeqCst) {
             return;
         }
-        tracing::warn!(%error, "tokens and access keys are checked against this member's copy");
+        tracing::warn!(%error, "checking tokens and access keys against this member's local copy of the metadata");
         let (store, is_down) = (Arc::downgrade(store), Arc::clone(&self.is_down));
         let probe = move || {
             while store.upgrade().is_some_and(|store| store.read(RECORD_KEY).is_err()) {

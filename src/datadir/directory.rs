@@ -264,7 +264,7 @@ pub fn upgrade(dir: &Path) -> Result<()> {
             let folders = [volume_dir(dir), dir.join("meta")].into_iter().chain(nodes);
             for folder in folders.filter(|folder| folder.exists()) {
                 if let Err(error) = redoubt_io::portable::add_second_copy_to_control_files(&folder) {
-                    tracing::warn!(folder = %folder.display(), %error, "control files were left with one copy");
+                    tracing::warn!(folder = %folder.display(), %error, "could not write the second copy of the control files");
                 }
             }
         }

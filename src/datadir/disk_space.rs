@@ -24,7 +24,7 @@ pub(crate) fn check(needs: &[(&Path, u64)]) -> Result<()> {
         // If the file system does not report its free space, proceed.
         let Ok(missing_bytes @ 1..) = redoubt_archive::bytes_to_free(dir, needed_bytes) else { continue };
         let (dir, missing_mb) = (dir.display(), missing_bytes.div_ceil(1 << 20));
-        let lack = format!("not enough room on the disk of \"{dir}\": free at least {missing_mb} MB more");
+        let lack = format!("not enough space on the disk of \"{dir}\": free at least {missing_mb} MB more");
         if std::env::var_os(CHECK_VARIABLE).is_none_or(|value| value != "off") {
             return Err(format!("{lack}, or set {CHECK_VARIABLE}=off to try anyway").into());
         }

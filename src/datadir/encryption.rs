@@ -75,8 +75,8 @@ pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
 /// Reloads the master keys from their source.
 pub(crate) fn reload() {
     match redoubt_crypto::is_enabled().then(MasterKeys::reload) {
-        Some(Ok(keys)) => tracing::info!(current = %keys.current(), "the master keys have been read again"),
-        Some(Err(error)) => tracing::error!(%error, "the master keys stay as they were"),
+        Some(Ok(keys)) => tracing::info!(current = %keys.current(), "reloaded the master keys"),
+        Some(Err(error)) => tracing::error!(%error, "could not reload the master keys; keeping the current ones"),
         None => {}
     }
 }

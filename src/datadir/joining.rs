@@ -105,7 +105,7 @@ impl Machine {
             let lock =
                 |dir| directory::lock(dir, dir).and_then(|own| Ok((own, directory::lock_members(dir)?)));
             let _locks = (!crate::program::is_restarted()).then(|| lock(&self.directory)).transpose()?;
-            tracing::info!(before = %self.address, %address, "the member's address is set anew");
+            tracing::info!(before = %self.address, %address, "the member's address has changed");
             Self { address, advertise: advertise.clone(), ..stored }.write()?;
         }
         Ok(Self { address, advertise, ..self })
@@ -143,7 +143,7 @@ impl Machine {
             }
         }
         let (key, last_id) = (token.authority_key(registry)?, registry.last_id(is_node));
-        *last_id = last_id.checked_add(1).ok_or("the cluster has used up its members' numbers")?;
+        *last_id = last_id.checked_add(1).ok_or("the cluster has run out of member IDs")?;
         self.id = *last_id;
         let _no_earlier_attempt = fs::remove_dir_all(self.directory.join("tls"));
         tls::issue_with_key(&self.directory.join("tls"), &key, &[self.certificate_name()])?;
@@ -191,7 +191,7 @@ impl JoinOptions {
         }
         match machine {
             Some(Machine { is_node, .. }) if is_node == (part == MemberKind::Instance) => Err(format!(
-                "directory \"{}\" is started with redoubt {}",
+                "directory \"{}\" must be started with redoubt {}",
                 dir.display(),
                 if is_node { "node" } else { "start" }
             )
@@ -270,7 +270,7 @@ fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>
     let mut sources = servers.iter().flat_map(|server| sources_towards(server));
     let found = sources.find(|source| !source.is_loopback() || servers.iter().all(is_local));
     Ok(found.ok_or(
-        "the route to the metadata store does not tell this machine's address; give it with --advertise",
+        "could not determine this machine's address from the route to the metadata store; specify it with --advertise",
     )?)
 }
 

@@ -92,13 +92,13 @@ impl LastStart {
             option.overrides_file = file_value(&option.name).is_some_and(|value| !option.has_value(value));
         }
         if !dropped.is_empty() {
-            tracing::warn!("this start lacks options of an earlier one: {}", join(&dropped));
+            tracing::warn!("this start omits options that an earlier start had: {}", join(&dropped));
         }
         let this = Self { options, dropped };
         if before.as_ref() != Some(&this)
             && let Err(error) = this.write(dir)
         {
-            tracing::warn!(%error, "the options of this start are not recorded");
+            tracing::warn!(%error, "could not record the options of this start");
         }
     }
 

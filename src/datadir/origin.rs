@@ -8,6 +8,6 @@ pub(crate) const ORIGIN_DIR: &str = "origin";
 /// Releases any retention hold on the parent's archive for an unfinished directory that is about to be removed.
 pub(super) fn abandon(dir: &Path) {
     if let Err(error) = Origin::abandon(&dir.join(ORIGIN_DIR)) {
-        tracing::warn!(%error, "the hold of an unfinished clone is not released; redoubt ctl backup list shows it");
+        tracing::warn!(%error, "could not release the hold of an unfinished clone; redoubt ctl backup list shows it");
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn load(start: &ServerOptions, found: &DirectoryState) -> Result<(Set
     if *found == DirectoryState::Cluster && start.segment_pages.is_some() {
         let directory = start.directory.display();
         return Err(format!(
-            "directory \"{directory}\" holds a volume already; --segment-pages is for a new one"
+            "directory \"{directory}\" holds a volume already; --segment-pages applies only to a new one"
         )
         .into());
     }
@@ -209,7 +209,7 @@ fn load_file(settings: &mut Settings, directory: &Path) -> Result<()> {
                 Parameter::by_name(&assignment.name).filter(|_| path.ends_with(config::LOCAL_FILE));
             if parameter.is_some_and(|parameter| shared_config::ARCHIVE_SETTINGS.contains(&parameter)) {
                 return Err(
-                    format!("{place}parameter \"{}\" belongs to the whole cluster", assignment.name).into()
+                    format!("{place}parameter \"{}\" is set for the whole cluster", assignment.name).into()
                 );
             }
             set(settings, &assignment.name, &assignment.value, Source::ConfigurationFile, &place)?;

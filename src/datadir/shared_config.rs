@@ -119,7 +119,7 @@ pub(crate) fn admit_member(store: &dyn MetadataStore) -> Result<()> {
         Some(OFF) => Err(Error::UnexpectedMasterKey),
         Some(key) => Err(Error::WrongMasterKey(key.into())),
         None => {
-            Err(MetadataError::Failed("it lacks the configuration until an existing member starts".into())
+            Err(MetadataError::Failed("it will not have the configuration until an existing member starts".into())
                 .into())
         }
     }
@@ -191,7 +191,7 @@ impl SharedConfig {
         if let Err(error) = stored
             .and_then(|stored| if stored == record { Ok(stored) } else { self.merge_into_store(|_| ()) })
         {
-            tracing::warn!(%error, "the configuration of this directory counts; changes are shared when the metadata store takes them");
+            tracing::warn!(%error, "using this directory's configuration; changes will be shared when the metadata store accepts writes");
         }
         Ok(reload_mark(&record))
     }
@@ -374,7 +374,7 @@ impl SharedConfig {
                     if overwrites_local && local != Some(REJECT_ALL_RULES) {
                         let copy = file.back_up()?;
                         tracing::warn!(
-                            "{key} is replaced by a change of the cluster; the old file is \"{}\"",
+                            "{key} was replaced by the cluster's newer version; the old file is \"{}\"",
                             copy.display()
                         );
                     }

@@ -85,7 +85,7 @@ impl Staging {
     pub(crate) fn lock(dir: &Path) -> Result<Self> {
         let handle = permissions::create(dir).and_then(|()| File::open(dir))?;
         let is_locked = match handle.try_lock() {
-            Err(fs::TryLockError::WouldBlock) => return Err("another command is making it".into()),
+            Err(fs::TryLockError::WouldBlock) => return Err("another command is creating it".into()),
             locked => locked.is_ok(),
         };
         Ok(Self { dir: dir.into(), folder: dir.join(STAGING_DIR), handle, is_locked })

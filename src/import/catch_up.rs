@@ -33,7 +33,7 @@ pub(super) enum StuckReason {
 impl StuckReason {
     pub(super) fn with_advice(&self) -> String {
         let advice = match self {
-            StuckReason::Table { .. } => "mend that on the target, or copy the table again with --recopy",
+            StuckReason::Table { .. } => "fix that on the target, or copy the table again with --recopy",
             StuckReason::Stream(_) | StuckReason::SlotLost => "--recopy copies all tables again",
             StuckReason::Disconnected(_) => "see --subscription-connection",
         };

@@ -86,7 +86,7 @@ impl Import<'_> {
         self.set_enabled(false)?;
         self.verify(schema, &Vec::from_iter(tables)).inspect_err(|_| {
             if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_enabled(true)) {
-                tracing::warn!("the target does not follow until the command is run again: {error}");
+                tracing::warn!("the target will not follow the source until the command is run again: {error}");
             }
         })
     }
@@ -362,7 +362,7 @@ impl Import<'_> {
             // The commits may have come from autovacuum, or from another database.
             if rereads == MAX_REREADS {
                 tracing::warn!(
-                    "the source's server keeps committing, perhaps in other databases; a write during the last reading would be missed"
+                    "the source's server keeps committing, perhaps in other databases; a write during the last read would be missed"
                 );
                 break;
             }
@@ -377,7 +377,7 @@ impl Import<'_> {
         }
         let names: Vec<String> = compared.sequences.iter().map(|[name, ..]| name.clone()).collect();
         Ok((read_sequences(&mut self.source, &names)? != compared.sequences)
-            .then(|| "a sequence has moved".into()))
+            .then(|| "a sequence has changed".into()))
     }
 }
 

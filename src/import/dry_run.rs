@@ -99,7 +99,7 @@ impl DryRun<'_, '_> {
         });
         self.findings.push(match self.lacks_rows && is_about_rows {
             true => {
-                Finding::Note(format!("{what}: {error}; that may be because the rehearsal lacks some rows"))
+                Finding::Note(format!("{what}: {error}; that may be because the dry run lacks some rows"))
             }
             false => Finding::Problem(format!("{what}: {error}")),
         });
@@ -112,7 +112,7 @@ impl DryRun<'_, '_> {
         let may_be = self.lacks_collation && sqlstate_of(error).is_some_and(|state| states.contains(&state));
         self.findings.extend(may_be.then(|| {
             Finding::Note(format!(
-                "{what}: {error}; that may be because the rehearsal lacks the source's locale; create the target database to try it"
+                "{what}: {error}; that may be because the dry run lacks the source's locale; create the target database to try it"
             ))
         }));
         may_be
@@ -130,7 +130,7 @@ impl DryRun<'_, '_> {
             .target
             .is_true(&format!("bool_or(subenabled) FROM pg_subscription WHERE subname = '{slot}'"))?
         {
-            return Err("the target does not follow; run the command without --check".into());
+            return Err("the target is not following the source; run the command without --check".into());
         }
         let before = import.source_checksums("reading the source", &copied)?;
         if let Some(stuck) = import.wait_for_subscription()? {
@@ -149,7 +149,7 @@ impl DryRun<'_, '_> {
                 Finding::Note(format!("{name} is being written, and was not compared"))
             } else {
                 Finding::Problem(format!(
-                    "{name} differs ({} rows on the source, {} on the target); --cutover --recopy mends that, unless the target computes values differently",
+                    "{name} differs ({} rows on the source, {} on the target); --cutover --recopy fixes that, unless the target computes values differently",
                     source.rows, target.rows
                 ))
             });

@@ -25,7 +25,7 @@ pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
     let mut notes = vec![format!(
-        "the source is Amazon RDS; the service's own roles are passed over: {}",
+        "the source is Amazon RDS; skipping the service's own roles: {}",
         roles.join(", ")
     )];
     notes.extend(source.column(

@@ -75,7 +75,7 @@ impl Import<'_> {
         self.unpublish()?;
         let slot = self.journal.slot();
         tracing::info!(
-            "creating slot {slot}, which keeps the {}'s WAL until the move is finished or given up",
+            "creating slot {slot}, which retains the {}'s WAL until the import is finished or aborted",
             self.options.side_names()[0]
         );
         let excluded = serde_json::to_string(&Vec::from_iter(self.journal.names(RowKind::Excluded)))?;
@@ -83,7 +83,7 @@ impl Import<'_> {
             self.alter_source("COMMIT", |source, path| publish(source, &slot, tables, &excluded, path))?;
         if !is_guarded {
             tracing::warn!(
-                "the role may not create event triggers, so drop no primary key or replica identity until the cutover"
+                "the role may not create event triggers, so do not drop a primary key or replica identity before the cutover"
             );
         }
         // A table may have lost its replica identity since the list was made.

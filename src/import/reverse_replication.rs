@@ -47,7 +47,7 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
     let mut back = Import::for_reverse_direction(&reversed)?;
     super::jobs::lock_out_other_runs(&mut back.source)?;
     let mut excluded =
-        back.recorded_exclusions()?.ok_or("no way back from this target to this source is open")?;
+        back.recorded_exclusions()?.ok_or("there is no reverse replication from this target to this source")?;
     excluded.extend(options.exclude.iter().cloned());
     let schema = back.read_cluster_schema(&excluded)?;
     let missing = back.missing_relations(&schema)?;
@@ -103,7 +103,7 @@ impl<'a> Import<'a> {
         if problems.is_empty() {
             Ok(())
         } else {
-            Err(error_with_list("the way back cannot be opened", problems))
+            Err(error_with_list("reverse replication cannot be started", problems))
         }
     }
 
@@ -119,10 +119,10 @@ impl<'a> Import<'a> {
         back.subscribe(&tables)?;
         back.set_enabled(true)?;
         if let Some(stuck) = back.wait_for_subscription()? {
-            return Err(format!("the way back could not be opened: {stuck}").into());
+            return Err(format!("could not start reverse replication: {stuck}").into());
         }
         let line = |table: &Table| {
-            Some(format!("On the way back, {} {}", table.name, table.replicated.limitation()?))
+            Some(format!("In reverse replication, {} {}", table.name, table.replicated.limitation()?))
         };
         Ok(tables.iter().filter_map(line).chain(back.target.column(ENCODING_WARNING)?).collect())
     }
@@ -200,7 +200,7 @@ fn restrict_replication(postgres: &mut Connection, table: &mut Table) -> Result<
         Some([_, true, _])
             if postgres.run(&format!("SELECT DISTINCT * FROM {} LIMIT 0", table.name)).is_err() =>
         {
-            "it has no key, and a column without equality"
+            "it has no key, and has a column with no equality operator"
         }
         Some(_) => return Ok(()),
     };

@@ -60,9 +60,9 @@ impl ReplicatedChanges {
         match self {
             ReplicatedChanges::All => None,
             ReplicatedChanges::Inserts => {
-                Some("has no usable replica identity, so only its inserts are followed".into())
+                Some("has no usable replica identity, so only its inserts are replicated".into())
             }
-            ReplicatedChanges::Nothing(reason) => Some(format!("is not followed because {reason}")),
+            ReplicatedChanges::Nothing(reason) => Some(format!("is not replicated because {reason}")),
         }
     }
 }
@@ -318,7 +318,7 @@ impl Table {
         if tag == format!("COPY {rows}") {
             Ok(())
         } else {
-            Err(format!("{rows} rows were sent, and the target says {tag}").into())
+            Err(format!("{rows} rows were sent, but the target reported {tag}").into())
         }
     }
 }

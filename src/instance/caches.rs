@@ -68,7 +68,7 @@ pub(crate) fn start(
     spawn_read_floor_advancer(pool.clone())?;
     let (verifying, verified) = mpsc::channel();
     let file = file::start(pool, sources, settings, verifying).unwrap_or_else(|error| {
-        tracing::warn!(%error, "there is no file cache");
+        tracing::warn!(%error, "running without a file cache");
         None
     });
     let file_pages = file.as_ref().map_or(0, |file| file.capacity_blocks);

@@ -20,7 +20,7 @@ pub(crate) fn start(pool: &BufferPool, host: &Host, settings: &Settings) -> Resu
     let Some((min, max)) = capacity_bounds(settings)? else { return Ok(None) };
     // Without its background thread, jemalloc releases freed memory only while other memory is being allocated.
     if let Err(error) = tikv_jemalloc_ctl::background_thread::write(true) {
-        tracing::warn!(%error, "an idle instance will not give memory back");
+        tracing::warn!(%error, "an idle instance will not release memory");
     }
     let window_ticks = settings.int(Parameter::ScaleDownAfter) as usize * TICKS_PER_S as usize;
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

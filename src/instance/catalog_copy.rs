@@ -52,6 +52,6 @@ pub(crate) fn serve(home: &Path, engine: &Arc<Engine>) {
         None => call.respond_with_error("the server is stopping".into()),
     };
     if let Err(error) = requests::serve(home, SOCKET, handle) {
-        tracing::warn!(%error, "no socket for commands: upgrade-postgres --check will not find this server");
+        tracing::warn!(%error, "could not open the command socket: upgrade-postgres --check will not find this server");
     }
 }

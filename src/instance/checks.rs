@@ -60,12 +60,12 @@ pub(crate) fn serve(start: &ServerOptions, instance: &Arc<Instance>, copies: Opt
         Request::Poll { id } => match running.lock().get(&id) {
             Some(polls) => drop(polls.send(call)),
             None => {
-                call.respond_with_error(Error::Unavailable("the check was broken off; run it again".into()))
+                call.respond_with_error(Error::Unavailable("the check was interrupted; run it again".into()))
             }
         },
     };
     if let Err(error) = requests::serve(directory, SOCKET, handle) {
-        tracing::warn!(%error, "no socket for commands: ctl check will not find this server");
+        tracing::warn!(%error, "could not open the command socket: ctl check will not find this server");
     }
 }
 

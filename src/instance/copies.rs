@@ -164,7 +164,7 @@ impl CopyChecker {
             findings.add(found);
         }
         if let Err(error) = self.record_findings(&covered, &findings) {
-            tracing::warn!(%error, "the result of the comparison is not recorded for the status");
+            tracing::warn!(%error, "could not record the result of the comparison for redoubt status");
         }
         Ok(CompareProgress { findings, next_page, volume_pages })
     }
@@ -176,7 +176,7 @@ impl CopyChecker {
         update_damage_record(covered, differing)?;
         let listed = damage::differing_pages().pages;
         if let Some(page) = before.difference(&listed).next() {
-            tracing::warn!(target: "event::repair", page, "the copies of a page no longer differ; saved_pages has what they were");
+            tracing::warn!(target: "event::repair", page, "the copies of a page no longer differ; their earlier contents are in saved_pages");
         }
         let pages = Vec::from_iter(differing.iter().copied().filter(|page| listed.contains(page)));
         let slow = findings.slow_nodes().map(NodeId::new).collect();

@@ -86,7 +86,7 @@ pub(super) fn after_check(
         }
     };
     if let Err(error) = update(change) {
-        tracing::warn!(%error, "the result of the check is not recorded for the status");
+        tracing::warn!(%error, "could not record the result of the check for redoubt status");
     }
 }
 
@@ -154,7 +154,7 @@ fn watch() {
             && is_failing
             && !was_failing
         {
-            tracing::warn!(%error, "damage is not recorded for the status yet");
+            tracing::warn!(%error, "could not yet record the damage for redoubt status");
         }
         was_failing = is_failing;
         thread::park_timeout(INTERVAL);

@@ -234,7 +234,7 @@ impl HistoryPersister {
             call.respond(Ok(history.update_for(&news)));
         };
         if let Err(error) = requests::serve(&self.directory, SOCKET, answer) {
-            tracing::warn!(%error, "no socket for readers: the console's history will lack them");
+            tracing::warn!(%error, "could not open the socket for readers: the console's history will not include them");
         }
     }
 }

@@ -19,9 +19,9 @@ pub(super) fn start(directory: &Path) -> Result<()> {
         metrics::gauge!(METRIC).set(u8::from(probed.is_ok()));
         match (std::mem::replace(&mut was_writable, probed.is_ok()), probed) {
             (true, Err(error)) => {
-                tracing::warn!(%error, "the metadata store takes no writes; there can be no failover")
+                tracing::warn!(%error, "the metadata store does not accept writes; failover is not possible")
             }
-            (false, Ok(())) => tracing::info!("the metadata store takes writes again"),
+            (false, Ok(())) => tracing::info!("the metadata store accepts writes again"),
             _ => {}
         }
         std::thread::park_timeout(INTERVAL);

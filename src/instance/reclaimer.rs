@@ -32,7 +32,7 @@ impl Reclaimer {
                 }
                 let outcome = reclaim_once(&engine);
                 if let (Ok(_), Err(error)) = (&last, &outcome) {
-                    tracing::warn!(error = error.message(), "space could not be given back; trying again");
+                    tracing::warn!(error = error.message(), "could not reclaim space; retrying");
                 }
                 last = outcome;
             }

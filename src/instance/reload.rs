@@ -62,7 +62,7 @@ pub(crate) fn adopt_archive_settings(start: &ServerOptions, instance: &Instance)
     match settings::load_settings(start, true) {
         Ok(settings) => instance.apply_restart_settings(&settings, &ARCHIVE_SETTINGS),
         Err(error) => {
-            tracing::error!(%error, "the archive's settings stay as they were at this instance's start")
+            tracing::error!(%error, "could not load the archive settings; keeping those from this instance's start")
         }
     }
 }
@@ -77,7 +77,7 @@ impl Reloader {
                     self.reload(instance, SyncScope::PublishEdits)
                 }
                 Err(error) if !is_failing => {
-                    tracing::warn!(%error, "changes of the cluster's configuration are not received")
+                    tracing::warn!(%error, "could not receive changes to the cluster's configuration")
                 }
                 _ => {}
             }
@@ -92,7 +92,7 @@ impl Reloader {
         encryption::reload();
         if self.load(instance, scope) {
             settings::warn_of_unknown(&instance.settings());
-            tracing::info!("the configuration has been read again");
+            tracing::info!("reloaded the configuration");
         }
     }
 
@@ -102,7 +102,7 @@ impl Reloader {
         let mut done = self.last_applied.lock();
         match self.shared.synchronise(scope) {
             Ok(mark) => *done = mark,
-            Err(error) => tracing::error!(%error, "the configuration is not shared with the other instances"),
+            Err(error) => tracing::error!(%error, "could not share the configuration with the other instances"),
         }
         let differences = self.shared.differences().unwrap_or_default();
         differences.iter().for_each(|difference| tracing::warn!("{difference}; see redoubt ctl config"));
@@ -113,7 +113,7 @@ impl Reloader {
             self.authenticator.replace(rules);
         });
         if let Err(error) = &loaded {
-            tracing::error!(%error, "the configuration has not been read again");
+            tracing::error!(%error, "could not reload the configuration");
             // A mistake in one machine's settings must not leave it open to clients that the other machines reject.
             let (dir, tls) = (&self.start.directory, self.authenticator.rules().tls.clone());
             if self.shared.spans_machines()

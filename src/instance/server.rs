@@ -248,7 +248,7 @@ fn adopt_version(start: &ServerOptions, engine: &Engine) -> Result<PostgresVersi
     if let Some(wanted) = start.postgres_version.filter(|wanted| *wanted != version) {
         let remedy =
             if wanted > version { "see redoubt upgrade-postgres" } else { "leave out --postgres-version" };
-        return Err(format!("the cluster is of PostgreSQL {version}, not {wanted}; {remedy}").into());
+        return Err(format!("the cluster is at PostgreSQL {version}, not {wanted}; {remedy}").into());
     }
     version.make_current();
     Ok(version)
@@ -296,7 +296,7 @@ async fn bind(settings: &Settings) -> Result<Listeners> {
 
 pub(crate) fn open_engine(volume: &Volume, settings: &Settings) -> Result<Arc<Engine>> {
     let mut bytes = [0; 8];
-    getrandom::fill(&mut bytes).context("no random numbers")?;
+    getrandom::fill(&mut bytes).context("could not generate random numbers")?;
     let pages = settings.int(Parameter::SharedBuffers) as usize;
     let volume: Arc<dyn PageVolume> = Arc::new(volume.clone());
     let engine = Engine::open(super::damage::watch_reads(volume), pages, u64::from_le_bytes(bytes))?;

@@ -100,7 +100,7 @@ pub(crate) fn run(start: &ServerOptions, has_other_machines: bool) -> Result<()>
     if is_paused && members.settings.text(Parameter::ArchiveMode) != "off" {
         drop((members.router, lock));
         if let Err(error) = offline::archive_clean_stop(&start.directory, &members.settings) {
-            tracing::warn!(%error, "the archive does not say that the server has stopped");
+            tracing::warn!(%error, "the server's shutdown is not recorded in the archive");
         }
     }
     outcome
@@ -221,7 +221,7 @@ impl Supervisor<'_> {
                             != DirectoryState::Cluster
                         {
                             tracing::info!(
-                                "{member} was stopped while the cluster was being made; stopping the cluster"
+                                "{member} was stopped while the cluster was being created; stopping the cluster"
                             );
                             return Ok(());
                         }
@@ -263,9 +263,9 @@ impl Supervisor<'_> {
             loaded.is_none_or(|(settings, _)| settings.bool(Parameter::RestartAfterCrash))
         };
         if status.success() || is_fatal || !is_restarted() {
-            tracing::warn!("{member} has ended: {}; it is not started again", describe_exit(status));
+            tracing::warn!("{member} has ended: {}; not restarting it", describe_exit(status));
         } else {
-            tracing::warn!("{member} has ended: {}; it is started again", describe_exit(status));
+            tracing::warn!("{member} has ended: {}; restarting it", describe_exit(status));
             if status.signal() == Some(Signal::KILL.as_raw()) {
                 self.backoffs.remove(&member.to_string());
             }

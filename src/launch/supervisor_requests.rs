@@ -58,7 +58,7 @@ impl SupervisorSocket {
             }
         };
         if let Err(error) = requests::serve(&start.directory, SOCKET, handle) {
-            tracing::warn!(%error, "no socket for commands: backtrack and ctl upgrade will not find this server");
+            tracing::warn!(%error, "could not open the command socket: backtrack and ctl upgrade will not find this server");
         }
         Ok(Self { socket: start.directory.join(SOCKET) })
     }

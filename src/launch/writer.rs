@@ -85,7 +85,7 @@ fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
         Err(error) => call.respond_with_error(error),
     };
     if let Err(error) = requests::serve(home, upgrade::RESTART_SOCKET, handle) {
-        tracing::warn!(%error, "no socket for commands: ctl upgrade will not find this server");
+        tracing::warn!(%error, "could not open the command socket: ctl upgrade will not find this server");
     }
     upgrades
 }

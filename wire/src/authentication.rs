@@ -63,7 +63,7 @@ pub(crate) async fn serve(
     let entered = tokio::select! {
         entered = tokio::time::timeout(limit, establish_session(socket.clone(), client_info, logged_id, &instance, &rules)) => entered,
         () = visit.wait_for_eviction() => {
-            tracing::warn!(?origin, "a client that had not said who it is gave way to others");
+            tracing::warn!(?origin, "closed an unauthenticated connection to make room for new ones");
             return;
         }
     };
@@ -280,7 +280,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut salt = [0; 4];
-    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
+    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
     send_auth_request(stream, MD5_PASSWORD, &salt).await?;
     let said = read_response(stream, input).await?;
     let expected = scram::md5(hash, &salt) + "\0";
@@ -294,7 +294,7 @@ where
 /// Logs the reason why password authentication failed, and returns a generic error, because the client must not learn
 /// the reason.
 pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
-    let reason = reason.unwrap_or("the proof does not fit the password");
+    let reason = reason.unwrap_or("the SCRAM proof does not match the password");
     tracing::warn!(user, reason, "password authentication failed");
     let message = format!("password authentication failed for user \"{user}\"");
     PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message).routine("auth_failed")

@@ -66,7 +66,7 @@ fn bind_unix(path: &Path) -> io::Result<UnixListener> {
         return Ok(socket.into());
     }
     if UnixStream::connect(path).is_ok() {
-        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another server answers there"));
+        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another server is listening there"));
     }
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -461,7 +461,7 @@ impl<S: Transport> Connection<S> {
             if is_in_doubt { outgoing.send(&mut buffer).await } else { outgoing.write(&mut buffer).await };
         self.output.finish_write(buffer, outgoing);
         if let Err(error) = told {
-            tracing::debug!(%error, "the client could not be told why its connection ends");
+            tracing::debug!(%error, "could not send the reason for closing the connection to the client");
         }
     }
 

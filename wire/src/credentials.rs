@@ -186,7 +186,7 @@ impl AuthRules {
             user,
             name,
             map = rule.map,
-            "the socket's user is unknown or does not stand for the role"
+            "the socket's operating system user is unknown or is not mapped to the role"
         );
         Err(authorization_error(format!("Peer authentication failed for user \"{user}\"")))
     }
@@ -208,7 +208,7 @@ impl AuthRules {
         {
             return Ok(());
         }
-        tracing::warn!(user, name, map = rule.map, "the certificate's name does not stand for the role");
+        tracing::warn!(user, name, map = rule.map, "the certificate's name is not mapped to the role");
         Err(authorization_error(format!("certificate authentication failed for user \"{user}\"")))
     }
 
@@ -229,7 +229,7 @@ impl AuthRules {
             }
             AuthProof::EarlierLogin(_) => {
                 return Err(authorization_error(
-                    "pg_hba.conf asks for another authentication method than that of the login".into(),
+                    "pg_hba.conf now requires a different authentication method from the one used at login".into(),
                 ));
             }
             _ => *method,

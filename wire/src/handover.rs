@@ -223,7 +223,7 @@ impl HandoverHandle {
         self.0.changed.notify_one();
         let _sender_is_ours = self.0.may_detach.subscribe().wait_for(|may_leave| *may_leave).await.is_ok();
         if self.0.terminated.lock().contains(&session.process_id()) {
-            Err("it had been told to end")
+            Err("it was being terminated")
         } else if instance.durable_lsn() < position {
             Err("asynchronous commits were not durable after redoubt.failover_wait_s")
         } else if session.is_listening() && !self.0.has_all_notifications.load(Ordering::SeqCst) {

@@ -87,7 +87,7 @@ impl Socket {
         if self.0.is_tcp
             && let Err(error) = Keepalive::from_settings(&session.settings()).apply(&self.0.registration)
         {
-            tracing::warn!(%error, "TCP keepalives were refused");
+            tracing::warn!(%error, "could not enable TCP keepalives");
         }
     }
 

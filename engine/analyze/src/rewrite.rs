@@ -257,7 +257,7 @@ impl Analyzer<'_> {
             for action in rule.actions {
                 state.actions += 1;
                 if state.actions > MAX_ACTIONS {
-                    let message = format!("statement sets off more than {MAX_ACTIONS} rule actions");
+                    let message = format!("statement triggers more than {MAX_ACTIONS} rule actions");
                     return Err(PgError::new(code::STATEMENT_TOO_COMPLEX, message));
                 }
                 let product = match action {

@@ -43,19 +43,19 @@ thread_local! {
 impl WaitEvent {
     /// All events, each with a description of what it waits for.
     pub const ALL: [(WaitEvent, &'static str); 13] = [
-        (WaitEvent::QuorumCommit, "a write quorum to have a commit"),
+        (WaitEvent::QuorumCommit, "a commit to reach a write quorum"),
         (WaitEvent::PageFetch, "a page from a storage node"),
         (WaitEvent::DataFileRead, "a page from the file cache"),
-        (WaitEvent::BufferIo, "a page that another session fetches"),
-        (WaitEvent::WalWrite, "room in the log"),
+        (WaitEvent::BufferIo, "a page that another session is fetching"),
+        (WaitEvent::WalWrite, "free space in the log"),
         (WaitEvent::BufFileRead, "a read from a temporary file"),
         (WaitEvent::BufFileWrite, "a write to a temporary file"),
         (WaitEvent::SyncRep, "another instance of the cluster"),
-        (WaitEvent::Admission, "its turn to begin a transaction"),
+        (WaitEvent::Admission, "admission to begin a transaction"),
         (WaitEvent::PgSleep, "the end of pg_sleep"),
         (WaitEvent::ClientRead, "bytes from the client"),
-        (WaitEvent::ClientWrite, "the client to take its answers"),
-        (WaitEvent::WriteThrottle, "its turn to write more, while the log is behind"),
+        (WaitEvent::ClientWrite, "the client to accept more output"),
+        (WaitEvent::WriteThrottle, "the write throttle, while the log is behind"),
     ];
 
     /// Returns the event's `wait_event_type` and `wait_event`.

@@ -82,7 +82,7 @@ impl FileColumn {
         if file.is_some_and(|file| parts.all(|(block, part)| file.write((*block).into(), part).is_ok())) {
             return Some(file_column);
         }
-        tracing::warn!("the column cache could not write to its file, which stays at its size");
+        tracing::warn!("the column cache could not write to its file, which will not grow any further");
         file_column.blocks.clear();
         let mut space = cache.space.lock();
         space.limit = space.end;

@@ -239,7 +239,7 @@ fn unwrap_plan(plan: Arc<Plan>) -> Plan {
 
 pub(crate) fn unsupported(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
-        .hint("redoubt.executor = auto leaves to the row executor what DataFusion cannot run.")
+        .hint("With redoubt.executor = auto, the row executor runs whatever DataFusion cannot.")
 }
 
 /// The cost and memory thresholds for offloading a subtree.

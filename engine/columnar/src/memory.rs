@@ -77,7 +77,7 @@ impl MemoryPool for SubtreeMemoryPool {
             (true, _) => return self.fair.try_grow(reservation, bytes),
         };
         if !may_grow {
-            return resources_err!("{} has no room for {}", self.name(), reservation.consumer().name());
+            return resources_err!("{} has no memory for {}", self.name(), reservation.consumer().name());
         }
         self.fair.grow(reservation, bytes);
         Ok(())

@@ -268,7 +268,7 @@ impl Offload for DataFusion {
             self.distribution.as_ref().and_then(|distribution| ReaderSet::choose(distribution, ctx));
         let mut running = self.launch((plan, node), ctx, &eval_context, reader_set.as_ref(), supplier)?;
         if let Some(error) = running.early_reader_failure() {
-            tracing::warn!(cause = error.fields().detail, "a query runs again without the readers");
+            tracing::warn!(cause = error.fields().detail, "retrying a query without the readers");
             metrics::counter!("redoubt_datafusion_retries_total").increment(1);
             drop(running);
             running = self.launch((plan, node), ctx, &eval_context, None, supplier)?;

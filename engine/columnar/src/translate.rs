@@ -190,7 +190,7 @@ impl<'a> Translator<'a> {
     fn one_time_filter(&mut self, child: NodeId, condition: &Program) -> TranslateResult<TranslatedNode> {
         // Supplied rows are computed in advance, and might raise an error that the condition is meant to prevent.
         if has_supplied(self.plan, child) {
-            return reject("a condition that is tested once before other rows than tables'");
+            return reject("a one-time filter over rows that do not come from tables");
         }
         self.check_program(condition)?;
         let (built, wanted) = (self.translate_node(child)?, self.live_columns(self.plan_node(child)));
@@ -210,7 +210,7 @@ impl<'a> Translator<'a> {
         let RangeKind::Relation { relid, desc, relkind: 'r' | 'm' | 'S' | 't' } =
             &self.plan.ranges[scan.range].kind
         else {
-            return reject("a scan of something else than a table");
+            return reject("a scan of something other than a table");
         };
         let mut columns = Vec::with_capacity(scan.columns.len());
         let mut slots = Vec::with_capacity(scan.columns.len());
@@ -352,7 +352,7 @@ fn describe_node(kind: &NodeKind) -> &'static str {
         NodeKind::IndexScan(_) | NodeKind::BitmapHeapScan(_) | NodeKind::TidScan(_) => "an index scan",
         NodeKind::BitmapIndexScan(_) | NodeKind::BitmapAnd(_) | NodeKind::BitmapOr(_) => "an index scan",
         NodeKind::WorkTableScan(_) | NodeKind::RecursiveUnion(_) => "recursive WITH queries",
-        NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full join by merging",
+        NodeKind::MergeJoin(join) if join.join == JoinType::Full => "a full merge join",
         NodeKind::MergeJoin(_) => "a merge join",
         NodeKind::ForeignScan(_) => "a foreign scan",
         NodeKind::LockRows(_) => "row locks",

@@ -358,7 +358,7 @@ fn may_inline(cte: &mut Cte, inlines_shared: bool) -> PgResult<bool> {
     // A query level finds its aggregates by walking its tree, which does not include materialized WITH queries.
     let computed_outside = visit::any_in_query(&cte.query, &mut |expr, depth| own_level(expr) > depth);
     if computed_outside && !(simple && cte.references == 1) {
-        return Err(PgError::unsupported("an aggregate of an outer query in a WITH query that is kept"));
+        return Err(PgError::unsupported("an aggregate of an outer query in a materialized WITH query"));
     }
     Ok(simple && (wanted || computed_outside))
 }

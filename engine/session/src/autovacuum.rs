@@ -123,7 +123,7 @@ impl Instance {
                 && let Err(error) = run_launcher_round(instance)
             {
                 crate::corruption::report_if_corruption(&error, None);
-                tracing::warn!(error = error.message(), "autovacuum gave up a round");
+                tracing::warn!(error = error.message(), "autovacuum aborted a round");
             }
         })
     }
@@ -182,7 +182,7 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
             tracing::warn!(
                 database = tables[0].0,
                 error = error.message(),
-                "autovacuum passed over a database"
+                "autovacuum skipped a database"
             );
             tables.iter().for_each(|key| shared.counters.touch(*key));
         }
@@ -258,7 +258,7 @@ fn run_worker(instance: &Arc<Instance>) {
         // A panic has already been logged, and must not permanently use up a worker slot.
         if let Ok(Err(error)) = catch_unwind(AssertUnwindSafe(|| process_table(instance, table))) {
             crate::corruption::report_if_corruption(&error, None);
-            tracing::warn!(error = error.message(), "autovacuum passed over a table");
+            tracing::warn!(error = error.message(), "autovacuum skipped a table");
         }
         instance.autovacuum.queue.lock().due.remove(&table);
         // The work may have been skipped or canceled.

@@ -22,7 +22,7 @@ impl Instance {
                 let is_failure =
                     |error: &PgError| ![code::ADMIN_SHUTDOWN, code::QUERY_CANCELED].contains(&error.code());
                 if let Some(error) = refresh_table(instance, table).err().filter(is_failure) {
-                    tracing::warn!(error = error.message(), "the column cache was not renewed");
+                    tracing::warn!(error = error.message(), "could not refresh the column cache");
                 }
             }
         })

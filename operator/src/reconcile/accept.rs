@@ -137,7 +137,7 @@ impl ReconcilePass<'_> {
             machines.iter().filter_map(|machine| machine.labels().get(TOPOLOGY_ZONE).cloned()),
         );
         let reason =
-            format!("the machines are in {} zones, not three; set zones: [] to do without", zones.len());
+            format!("the machines are in {} zones, not three; set zones: [] to run without zones", zones.len());
         refuse_if(zones.len() < 3, reason).map(|()| zones.into_iter().take(3).collect())
     }
 

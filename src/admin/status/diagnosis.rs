@@ -94,7 +94,7 @@ impl Diagnosis {
         let (last, pending_restart) = (LastStart::read(dir), status.pending_restart(dir));
         last.iter().for_each(|last| findings.check_options(last));
         if !pending_restart.is_empty() {
-            let problem = format!("changed settings wait for a restart: {}", pending_restart.join(", "));
+            let problem = format!("changed settings require a restart: {}", pending_restart.join(", "));
             findings.warn(problem, "stop the server, and start it again");
         }
         let Findings { verdict, troubles, warnings, topology, .. } = findings;
@@ -104,8 +104,8 @@ impl Diagnosis {
 
     fn during_first_start(dir: &Path) -> Self {
         let trouble = HealthIssue {
-            problem: "the cluster is being made".into(),
-            remedy: "wait; if that lasts, see the server's log".into(),
+            problem: "the cluster is being created".into(),
+            remedy: "wait; if this persists, see the server's log".into(),
         };
         let mode = if directory::volume_dir(dir).exists() { Mode::Embedded } else { Mode::Processes };
         let mode =
@@ -196,7 +196,7 @@ impl Findings {
             let expected = self.expected_instances(status);
             if status.router_hangs {
                 let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Unavailable };
-                let problem = "the router in redoubt start does not answer, so its ports serve no client";
+                let problem = "the router in redoubt start does not answer, so clients cannot connect to its ports";
                 self.add(verdict, problem, HANG_REMEDY);
             }
             match (writer, &status.standby) {
@@ -235,10 +235,10 @@ impl Findings {
             return;
         }
         let problem =
-            format!("the last start lacks options of an earlier one: {}", last_start::join(dropped));
+            format!("the last start omitted options that an earlier start had: {}", last_start::join(dropped));
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
         let forget = command("ctl forget-options", &self.dir);
-        let remedy = format!("if that was meant, run {forget}. Otherwise restart with: {whole}");
+        let remedy = format!("if that was intended, run {forget}. Otherwise restart with: {whole}");
         if dropped.iter().any(StartOption::protects_cluster) {
             self.add_degraded(problem, remedy);
         } else {
@@ -254,7 +254,7 @@ impl Findings {
                 Ok(damage) => status.damage = damage,
                 Err(error) => self.add_degraded(
                     format!("the record of damage cannot be read: {error}"),
-                    "until it can, only the log tells of damaged data",
+                    "until it is readable, damaged data is reported only in the log",
                 ),
             }
         }
@@ -267,7 +267,7 @@ impl Findings {
             };
             let remedy = match copies {
                 Some(_) => format!(
-                    "replace no node yet. Look at the copies, and choose: {}",
+                    "do not replace any node yet. Compare the copies, and choose which to keep: {}",
                     command("ctl repair", &self.dir)
                 ),
                 None => format!(
@@ -280,7 +280,7 @@ impl Findings {
         if let Some(nodes) = embedded.filter(|nodes| nodes.unrepaired_segments > 0) {
             self.add_degraded(
                 format!("segments that are not repaired yet: {}", nodes.unrepaired_segments),
-                "wait; if that lasts, check the disk",
+                "wait; if this persists, check the disk",
             );
         }
         // The nodes report only counters. A copy that has since been overwritten is no longer damaged, so this does not
@@ -315,7 +315,7 @@ impl Findings {
         let problem =
             if mode == TopologyKind::Standby { "the standby does not answer" } else { "no writer answers" };
         let mut remedy =
-            "wait if it is starting, recovering or failing over; the server's log tells".to_owned();
+            "wait if it is starting, recovering or failing over; see the server's log".to_owned();
         if mode == TopologyKind::Processes && !are_instances_known {
             // A manually started writer would fence the router's writer.
             remedy += &match crate::cluster::members(&self.dir) {
@@ -338,13 +338,13 @@ impl Findings {
         if let Some(error) = &writer.origin_error {
             self.add_degraded(
                 format!("the volume still depends on its origin: {error}"),
-                format!("mend that; the volume needs no origin after {}", command("ctl detach", &self.dir)),
+                format!("fix that error; the volume stops depending on its origin after {}", command("ctl detach", &self.dir)),
             );
         }
         match writer.tolerates {
             Some(left) if left.data < 0 => self.add(
                 Verdict::Unavailable,
-                "too few storage nodes answer to vouch for the data",
+                "too few storage nodes answer to confirm that the data is intact",
                 "bring nodes back; if their disks are lost, see redoubt restore and redoubt salvage",
             ),
             Some(left) if left.writes < 0 => self.add(
@@ -387,7 +387,7 @@ impl Findings {
             if process.segments.iter().any(|segment| segment.joined && !segment.clean) {
                 self.add_degraded(
                     format!("node {id} has segments that are not repaired yet"),
-                    "wait, and keep the other nodes running; if that lasts, check its disk",
+                    "wait, and keep the other nodes running; if this persists, check its disk",
                 );
             }
         }
@@ -397,10 +397,10 @@ impl Findings {
                     "check its process, disk and network. If it is gone for good, add another to its zone, then: {}",
                     command(&format!("ctl node drain {id}"), &self.dir)
                 ),
-                _ => "if that lasts, check the disk, and see the server's log".into(),
+                _ => "if this persists, check the disk, and see the server's log".into(),
             };
             self.add_degraded(
-                format!("node {id} takes no writes: {}", failure.as_deref().unwrap_or("not connected")),
+                format!("node {id} does not accept writes: {}", failure.as_deref().unwrap_or("not connected")),
                 remedy,
             );
         }
@@ -429,7 +429,7 @@ impl Findings {
             });
         if matches!(answer, Err(Error::NoResponse(_))) {
             self.add_degraded(
-                "redoubt start does not answer, so no member that crashes is started again",
+                "redoubt start does not answer, so crashed members are not restarted",
                 HANG_REMEDY,
             );
         }
@@ -442,7 +442,7 @@ impl Findings {
             let (name, lag_s) = (member.name(), member.lag_us / 1_000_000);
             match member.role {
                 Role::Starting => {
-                    self.add_degraded(format!("{name} is starting"), "wait; if that lasts, see its log")
+                    self.add_degraded(format!("{name} is starting"), "wait; if this persists, see its log")
                 }
                 Role::Reader if lag_s >= MAX_READER_LAG_S => self.add_degraded(
                     format!("{name} is {lag_s} s behind the writer"),
@@ -470,7 +470,7 @@ impl Findings {
         match &archiver.error {
             Some(error) => self.add_degraded(
                 format!("archiving fails: {error}"),
-                "make that place writable, or correct redoubt.archive_location and restart",
+                "make that location writable, or correct redoubt.archive_location and restart",
             ),
             None if lag_s > MAX_ARCHIVE_LAG_S + timeout_s => self.add_degraded(
                 format!("the archive is {lag_s} s behind"),
@@ -481,7 +481,7 @@ impl Findings {
         for warning in &archiver.warnings {
             self.add_degraded(
                 warning,
-                format!("mend that, then prove the archive with: {}", command("ctl backup drill", &self.dir)),
+                format!("fix that, then test the archive with: {}", command("ctl backup drill", &self.dir)),
             );
         }
     }
@@ -490,12 +490,12 @@ impl Findings {
         let lag_s = standby.lag_ms / 1000;
         match &standby.error {
             Some(error) => self.add_degraded(
-                format!("the standby does not follow: {error}"),
+                format!("the standby is not following its primary: {error}"),
                 "make the archive readable; after a gap in its log, make a new standby with redoubt restore --standby",
             ),
             None if lag_s > MAX_ARCHIVE_LAG_S => self.add_degraded(
                 format!("the standby is {lag_s} s behind"),
-                "check that the primary archives, and that no long transaction here holds replay up",
+                "check that the primary is archiving, and that no long transaction here blocks replay",
             ),
             None => {}
         }
@@ -521,13 +521,13 @@ impl Findings {
             return self.add_degraded("the metadata store cannot be read", REMEDY);
         }
         if let Err(error) = probe_metadata(machine.clone()) {
-            return self.add_degraded(format!("the metadata store takes no writes: {error}"), REMEDY);
+            return self.add_degraded(format!("the metadata store does not accept writes: {error}"), REMEDY);
         }
         // Configuration files that do not load have been reported already.
         for difference in
             SharedConfig::for_directory(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
         {
-            self.add_degraded(difference, "reload to share an edit; otherwise see redoubt ctl config --help");
+            self.add_degraded(difference, "reload to apply a local edit to the whole cluster; otherwise see redoubt ctl config --help");
         }
     }
 }

@@ -126,7 +126,7 @@ impl NodeUpgrade {
         let request = serde_json::to_vec(&Request { upgrade: self.upgrade, restart: Some(run) })?;
         self.revision = match self.metadata.compare_and_set(REQUEST_KEY, Some(self.revision), &request) {
             Err(MetadataError::Conflict) => {
-                return Err("another upgrade has begun; this one stops here".into());
+                return Err("another upgrade has started; stopping this one".into());
             }
             outcome => outcome?,
         };

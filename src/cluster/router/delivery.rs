@@ -199,7 +199,7 @@ impl Router {
                 let Ok(ends) = ends else { continue };
                 // The instance has no TCP socket on which to set keepalives. A moved session keeps the ones it has.
                 if let Some(Err(error)) = ends.map(|_| self.keepalive.apply(&files[0])) {
-                    tracing::warn!(%error, "TCP keepalives were refused");
+                    tracing::warn!(%error, "could not enable TCP keepalives");
                 }
                 let on_failure = FailureRecipient::Client { address: at, since_ms };
                 let parcel = OutgoingCall {

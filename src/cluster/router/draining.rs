@@ -22,7 +22,7 @@ impl RouterHandle {
         let begun = Instant::now();
         while !self.0.is_drained.load(Ordering::SeqCst) {
             if begun.elapsed() >= limit {
-                tracing::warn!("connections that are still open after --drain-seconds are cut");
+                tracing::warn!("closing connections that are still open after --drain-seconds");
                 break;
             }
             std::thread::park_timeout(POLL_INTERVAL);

@@ -59,10 +59,10 @@ impl Router {
         self.is_store_down = failure.is_some();
         if let Some(error) = failure {
             if self.store_failed_ms.replace(self.now_ms).is_none() {
-                tracing::warn!(%error, "roles cannot change");
+                tracing::warn!(%error, "writer and reader roles cannot be changed");
             }
         } else if self.store_failed_ms.take_if(|at_ms| self.now_ms > *at_ms + STORE_RECOVERY_MS).is_some() {
-            tracing::info!("roles can change again");
+            tracing::info!("writer and reader roles can be changed again");
         }
         match answer {
             Ok(stored) => self.election.on_stored(stored, self.now_ms),
@@ -74,7 +74,7 @@ impl Router {
         let (RoleChange::Lead(run) | RoleChange::Depose(run)) = change;
         let Some(member) = self.connections.get(&run).and_then(|local| local.member.as_ref()) else { return };
         if change == RoleChange::Depose(run) {
-            tracing::warn!("the lease of {} has run out", member.name());
+            tracing::warn!("the lease of {} has expired", member.name());
             return self.expel(run);
         }
         tracing::info!("{} is appointed writer", member.name());

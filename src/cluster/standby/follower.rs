@@ -220,7 +220,7 @@ impl ArchiveFollower {
         let stopped_at =
             self.receive_remaining_log(allow_data_loss).and_then(|primary| match primary.is_stopped {
                 true if self.promoting_at.is_some_and(|lsn| lsn < self.mirror.replayable_end()) => {
-                    Err("the primary has gone on since this promotion was begun".into())
+                    Err("the primary has written more log since this promotion began".into())
                 }
                 true => Ok(primary.complete_at),
                 false => Err("the primary has not been stopped cleanly".into()),
@@ -247,9 +247,9 @@ impl ArchiveFollower {
     /// Checks that a promotion can succeed, before any session is ended.
     fn check_promotion(&self, is_emergency: bool) -> Result<()> {
         if self.origin.lsn() > self.mirror.replayable_end() {
-            return Err("the standby has half of a backtrack; finish or undo that on the primary, or restore its archive".into());
+            return Err("the standby has replayed only part of a backtrack; finish or undo it on the primary, or restore its archive".into());
         }
-        dry_run::run().context("the standby is not stopped")?;
+        dry_run::run().context("the standby was left running")?;
         let data = self.read_directory()?;
         // A mere estimate must not block an emergency promotion. An interrupted attempt's files are removed, which
         // frees space for the next.
@@ -262,7 +262,7 @@ impl ArchiveFollower {
         if !is_emergency {
             self.origin
                 .verify()
-                .context("the standby lacks pages, and should be made anew")
+                .context("the standby is missing pages, and should be recreated")
                 .map_err(|error| Error::MayLoseData(Box::new(error)))?;
         }
         Ok(())
@@ -304,11 +304,11 @@ impl ArchiveFollower {
             let (begun, before) = (Instant::now(), self.mirror.last());
             match self.receive(false) {
                 Err(error) if logged.is_none_or(|at| at.elapsed() >= ERROR_LOG_INTERVAL) => {
-                    tracing::error!(%error, "the primary's archive cannot be followed; reads go on");
+                    tracing::error!(%error, "could not follow the primary's archive; reads are still served");
                     logged = Some(Instant::now());
                 }
                 Ok(_) if logged.take().is_some() => {
-                    tracing::info!("the primary's archive is followed again")
+                    tracing::info!("following the primary's archive again")
                 }
                 _ => {}
             }

@@ -89,7 +89,7 @@ impl DeclaredConfig {
                 return Err(format!("unrecognized configuration parameter \"{name}\"").into());
             }
             let key = key_of(MAIN_FILE, &name).or_else(|| key_of(AUTO_FILE, &name));
-            values.insert(key.ok_or(format!("parameter \"{name}\" belongs to each instance"))?, value);
+            values.insert(key.ok_or(format!("parameter \"{name}\" is set per instance"))?, value);
         }
         Ok(values)
     }

@@ -20,7 +20,7 @@ pub(super) fn is_tls_key(key: &str) -> bool {
 pub(super) fn could_load(start: &ServerOptions, replica: &Replica) -> bool {
     with_changes(start, replica)
         .and_then(|changed| settings::load_tls(&start.directory, &changed))
-        .inspect_err(|error| tracing::error!(%error, "the cluster's settings for TLS are not taken here; mend that and reload"))
+        .inspect_err(|error| tracing::error!(%error, "could not apply the cluster's TLS settings on this instance; fix the error and reload"))
         .is_ok()
 }
 

@@ -107,7 +107,7 @@ impl CopyChecker {
             });
         }
         if let Err(error) = update_damage_record(&repaired, &[]) {
-            tracing::warn!(%error, "the repair is not recorded for the status");
+            tracing::warn!(%error, "could not record the repair for redoubt status");
         }
         outcomes
     }

@@ -147,7 +147,7 @@ impl Condition {
             }
             Self::NodeDown(node) => format!("the segments of storage node {node} are replaced"),
             Self::NoWriteQuorum => "there is a write quorum again".into(),
-            Self::DiskFull => "the disk has room again".into(),
+            Self::DiskFull => "the disk has free space again".into(),
             Self::Throttled(cause) => format!("writes are no longer throttled (cause: {cause})"),
         }
     }

@@ -45,7 +45,7 @@ impl Child {
 
 impl SavedChild {
     pub(super) fn adopt(self, files: &mut HandoverFiles) -> Result<Child> {
-        let pid = Pid::from_raw(self.pid).ok_or("the program before has left a wrong process id")?;
+        let pid = Pid::from_raw(self.pid).ok_or("invalid process ID handed over from before the restart")?;
         Ok(Child { pid, stdin: self.stdin.map(|stdin| files.take(&stdin)).transpose()? })
     }
 }

@@ -77,7 +77,7 @@ impl Supervisor<'_> {
             reservation: self.reservation.clone(),
             router,
         };
-        tracing::info!("the supervisor starts again");
+        tracing::info!("restarting the supervisor");
         files.re_exec(&kept)
     }
 

@@ -359,7 +359,7 @@ impl Worker {
     fn record_failure(&self, error: &ArchiveError, logged: &mut Option<Instant>) {
         self.follower.set_backpressure(None, THROTTLE_LEASE);
         if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
-            tracing::error!(target: "event::backup", %error, "archiving has failed and is tried again; writes go on");
+            tracing::error!(target: "event::backup", %error, "archiving has failed and will be retried; writes continue");
             *logged = Some(Instant::now());
         }
         let mut status = self.status.lock();

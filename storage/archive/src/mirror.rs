@@ -175,7 +175,7 @@ impl LogMirror {
             {
                 let lsn = PgLsn(last.upto);
                 return Err(ArchiveError::Refused(format!(
-                    "the archive is of another branch, which lacks LSN {lsn}; make this standby anew"
+                    "the archive belongs to another branch, which lacks LSN {lsn}; recreate this standby"
                 )));
             }
             self.origin
@@ -191,7 +191,7 @@ impl LogMirror {
         }
         match self.last().upto {
             upto if upto < end => Err(ArchiveError::Refused(format!(
-                "the archive lacks the log after LSN {}; make this standby anew",
+                "the archive lacks the log after LSN {}; recreate this standby",
                 PgLsn(upto)
             ))),
             upto if upto > log.end() => Err(self.source.store_error("its log is missing")),

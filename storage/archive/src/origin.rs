@@ -162,7 +162,7 @@ impl Origin {
             return Self::create_on_demand(archive, plan, uses_head, commit_time, directory, progress);
         }
         if plan.is_on_demand {
-            let reason = if must_encrypt { "is not encrypted" } else { "is of an old format" };
+            let reason = if must_encrypt { "is not encrypted" } else { "has an old format" };
             tracing::warn!("the base backup {reason}, so it is not read on demand");
         }
         let (store, source) =

@@ -118,10 +118,10 @@ impl Owner {
     /// Returns the reason, if any, why the primary may have commits that will never reach this archive.
     pub(crate) fn departure_reason(&self) -> Option<&'static str> {
         self.record.departure.map(|departure| match departure {
-            Departure::Moved => "the primary, or a copy of it, has gone on without this archive",
+            Departure::Moved => "the primary, or a copy of it, has continued without this archive",
             Departure::Rival => {
-                "two copies of the primary have claimed this archive, and one has gone on in another folder \
-                 (if the right one archives here, run redoubt ctl backup claim there)"
+                "two copies of the primary have claimed this archive, and one has continued in another \
+                 folder (if the right one archives here, run redoubt ctl backup claim there)"
             }
         })
     }

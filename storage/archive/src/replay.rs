@@ -129,7 +129,7 @@ pub(crate) fn records_above<'a>(
         }
     }
     if last != name.upto || chain.last().is_some_and(|record| !record.header().flags.is_cpl()) {
-        return Err(damaged(name, format!("the log breaks off after record {last}")));
+        return Err(damaged(name, format!("the log ends unexpectedly after record {last}")));
     }
     Ok(chain)
 }

@@ -36,7 +36,7 @@ impl Bucket {
             !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
         };
         if !is_plain(name, "-._") {
-            return Err("a bucket's name has letters, digits, \"-\", \".\" and \"_\"".into());
+            return Err("a bucket name may contain only letters, digits, \"-\", \".\" and \"_\"".into());
         }
         let mut bucket = Self { name: name.into(), options: options.into(), ..Self::default() };
         for option in options.split_terminator('&') {

@@ -120,7 +120,7 @@ impl Archive {
         let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         if !is_plain || name.starts_with('.') || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
             return Err(ArchiveError::Refused(format!(
-                "a snapshot's name has 1 to {MAX_NAME_BYTES} ASCII letters, digits, \"-\", \"_\" and, not first, \".\""
+                "a snapshot name must be 1 to {MAX_NAME_BYTES} ASCII letters, digits, \"-\", \"_\" or \".\", and must not start with \".\""
             )));
         }
         Ok(self.location().join(FOLDER).join(name))

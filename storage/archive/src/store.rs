@@ -497,7 +497,7 @@ fn verified_payload<'a>(name: &ObjectName, object: &'a [u8]) -> Result<&'a [u8]>
         .strip_prefix(MAGIC)
         .or(object.strip_prefix(ENCRYPTED_MAGIC))
         .and_then(<[u8]>::split_first_chunk);
-    let (sum, packed) = framed.ok_or_else(|| damaged(name, "its header is of no known format"))?;
+    let (sum, packed) = framed.ok_or_else(|| damaged(name, "its header has an unknown format"))?;
     if *sum != checksum(&name.to_string(), packed) {
         return Err(damaged(name, "its checksum is wrong"));
     }

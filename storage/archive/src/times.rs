@@ -25,7 +25,7 @@ impl Archive {
             TimeLocation::At { crossing, is_disputed } => {
                 if is_disputed {
                     tracing::warn!(
-                        "the writer's clock has jumped across {time}; going to where it showed that time, near LSN {}",
+                        "the writer's clock has jumped across {time}; using the point at which it showed that time, near LSN {}",
                         PgLsn(crossing.last_before)
                     );
                 }

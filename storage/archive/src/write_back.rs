@@ -150,7 +150,7 @@ fn retry_transient_errors<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T
                 | ArchiveError::Volume(VolumeError::DiskFull | VolumeError::DiskFullInDoubt)),
             ) if refusals <= MAX_REJECTIONS => {
                 if logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
-                    tracing::warn!(%error, "the backtrack waits, and goes on when this is mended");
+                    tracing::warn!(%error, "the backtrack is waiting, and will continue when this error is fixed");
                     logged = Some(Instant::now());
                 }
                 std::thread::park_timeout(RETRY_AFTER);
@@ -191,7 +191,7 @@ impl Archive {
         }
         if last != end {
             let reason = format!(
-                "the archive lacks the log after LSN {}; only redoubt restore can go there",
+                "the archive lacks the log after LSN {}; only redoubt restore can reach that target",
                 PgLsn(last)
             );
             return Err(ArchiveError::Refused(reason));

@@ -41,7 +41,7 @@ pub enum NotComparedReason {
     #[error("some of its pages cannot be read")]
     Unreadable,
     /// The node's segment rejected the read.
-    #[error("it refuses: {0}")]
+    #[error("it rejected the request: {0}")]
     Rejected(RejectReason),
 }
 

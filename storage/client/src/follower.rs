@@ -207,7 +207,7 @@ impl Follower {
         drop(writing);
         sources.sort_by_key(|(_, view)| !(view.ready && view.scl >= upto));
         let mut outcome =
-            Err(VolumeError::Unavailable(format!("no segment of group {pg} gives its records")));
+            Err(VolumeError::Unavailable(format!("could not fetch records from any segment of group {pg}")));
         for (node, view) in sources {
             let to = Address { pg, segment: view.segment };
             let request = next_fetch_request();

@@ -118,7 +118,7 @@ impl From<GrowthError> for VolumeError {
         match error {
             GrowthError::Fenced(by) => Self::Fenced { by },
             GrowthError::Conflict => Self::Unavailable("another process has added a protection group".into()),
-            GrowthError::TooFewNodes => Self::Unavailable("too few nodes made their segments".into()),
+            GrowthError::TooFewNodes => Self::Unavailable("too few nodes created their segments".into()),
             GrowthError::InvalidMembership(error) => MetadataError::Damaged(error.to_string()).into(),
         }
     }
@@ -141,7 +141,7 @@ pub(crate) fn update_volume_record(
 
 /// Reads the volume record and its revision.
 pub(crate) fn read_volume(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
-    Ok(find_volume(metadata)?.ok_or_else(|| MetadataError::Damaged("the volume's record is gone".into()))?)
+    Ok(find_volume(metadata)?.ok_or_else(|| MetadataError::Damaged("the volume's metadata record is missing".into()))?)
 }
 
 pub(crate) fn find_volume(
@@ -227,7 +227,7 @@ fn decode_group(pg: u32, stored: Option<RevisedValue>) -> Result<Option<StoredGr
         Message::WriteMembership(message) if message.to.pg == PgId::new(pg) => {
             Ok(Some(StoredGroup { membership: message.membership, revision: stored.revision }))
         }
-        _ => Err(MetadataError::Damaged(format!("{} is no membership", group_key(pg)))),
+        _ => Err(MetadataError::Damaged(format!("{} is not a valid membership record", group_key(pg)))),
     }
 }
 

@@ -165,7 +165,7 @@ fn restore(
 ) -> Result<(), MetadataError> {
     if found.as_ref().is_some_and(|(record, _)| record.groups > 0 && record.volume != layout.volume) {
         return Err(MetadataError::Damaged(
-            "they describe another volume than the storage nodes hold".into(),
+            "they describe a different volume from the one on the storage nodes".into(),
         ));
     }
     for (pg, membership) in (0..).zip(&layout.groups) {

@@ -115,7 +115,7 @@ impl MembershipDriver {
                 Err(VolumeError::Metadata(MetadataError::Conflict)) => return false,
                 Err(error) => {
                     if !std::mem::replace(&mut turn.has_logged_failure, true) {
-                        tracing::warn!(%error, "changes of membership wait");
+                        tracing::warn!(%error, "membership changes are delayed");
                     }
                     return false;
                 }
@@ -145,7 +145,7 @@ fn execute(request: LayoutRequest, metadata: &dyn MetadataStore) -> Result<Layou
         }
         LayoutRequest::Deactivate(node) => {
             Placement::drain(metadata, node)?;
-            tracing::warn!(target: "event::repair", %node, "a storage node that stays away has been replaced; it is a spare if it returns");
+            tracing::warn!(target: "event::repair", %node, "an unreachable storage node has been replaced; it becomes a spare if it returns");
         }
     }
     Ok(LayoutResponse::Written)
@@ -160,11 +160,11 @@ fn handle_output(output: MembershipOutput, transport: &dyn Transport) {
             "a storage node has lost its segment; a new one takes its place"
         ),
         MembershipOutput::Replacing(pg, old, new, reason) => {
-            tracing::info!(target: "event::repair", %pg, from = %old.node, to = %new.node, ?reason, "a segment is moved");
+            tracing::info!(target: "event::repair", %pg, from = %old.node, to = %new.node, ?reason, "moving a segment");
         }
         MembershipOutput::Repairing(pg, new) => {
             let new_on_nodes: Vec<u16> = new.iter().map(|member| member.node.get()).collect();
-            tracing::warn!(target: "event::repair", %pg, ?new_on_nodes, "a protection group is repaired from its read quorum");
+            tracing::warn!(target: "event::repair", %pg, ?new_on_nodes, "repairing a protection group from its read quorum");
         }
         MembershipOutput::Done(pg, membership) => {
             tracing::info!(target: "event::repair", %pg, membership_epoch = membership.epoch().get(), "a change of membership is complete");
@@ -178,7 +178,7 @@ pub(crate) fn start(core: &Arc<VolumeCore>) {
     let spawned =
         std::thread::Builder::new().name("redoubt-members".into()).spawn(move || run_tick_loop(&watched));
     if let Err(error) = spawned {
-        tracing::error!(%error, "no thread for changes of membership: lost segments are not replaced");
+        tracing::error!(%error, "could not start the membership thread: lost segments will not be replaced");
     }
 }
 

@@ -132,7 +132,7 @@ impl VolumeRecord {
         let damaged = || MetadataError::Damaged("the volume's record".into());
         let (head, nodes) = bytes.split_at_checked(HEADER_BYTES).ok_or_else(damaged)?;
         if head[0] != VERSION {
-            return Err(MetadataError::Damaged(format!("record version {} is not known here", head[0])));
+            return Err(MetadataError::Damaged(format!("unsupported record version {}", head[0])));
         }
         let number = |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("eight bytes"));
         let count = u16::from_le_bytes([head[53], head[54]]);

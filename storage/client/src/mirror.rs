@@ -95,7 +95,7 @@ impl MirroredMetadata {
         let kept = std::iter::repeat_with(attempt).find(|kept| *kept != Err(MetadataError::Conflict));
         let error = kept.and_then(Result::err);
         if let (false, Some(error)) = (self.is_copy_failing.swap(error.is_some(), Ordering::Relaxed), error) {
-            tracing::warn!(%error, "this member cannot keep its copy of the metadata");
+            tracing::warn!(%error, "this member could not save its copy of the metadata");
         }
     }
 }

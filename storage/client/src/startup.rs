@@ -198,7 +198,7 @@ impl Receiver {
     /// Cancels an `open` that has not returned yet, and every later one.
     pub fn cancel_open(&self) {
         if self.shared.core.get().is_none() {
-            self.fail("the opening was cancelled".into());
+            self.fail("opening the volume was cancelled".into());
         }
     }
 
@@ -290,7 +290,7 @@ impl Volume {
             match recovery.run(&changes, options.early_reads.is_some()) {
                 Ok(()) => break (record, changes, recovery),
                 Err(error) if recovery.failed_on_stale_metadata() && retries.next().is_some() => {
-                    tracing::warn!(%error, "the opening begins again");
+                    tracing::warn!(%error, "retrying to open the volume");
                     Self::verify_layout(&options.nodes, &*metadata, &*transport, receiver)?;
                 }
                 Err(error) => return Err(error),

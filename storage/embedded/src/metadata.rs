@@ -21,7 +21,7 @@ impl<S: Storage> ControlFileMetadata<S> {
         let stored = block_on(storage.read_control(&file_name(key)));
         let Some(bytes) = stored.map_err(|error| metadata_error(key, &error))? else { return Ok(None) };
         let Some((revision, value)) = bytes.split_first_chunk::<8>() else {
-            return Err(MetadataError::Damaged(format!("{key} is cut off")));
+            return Err(MetadataError::Damaged(format!("{key} is truncated")));
         };
         Ok(Some(RevisedValue { revision: u64::from_le_bytes(*revision), value: value.to_vec() }))
     }

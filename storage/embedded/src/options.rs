@@ -59,7 +59,7 @@ impl EmbeddedOptions {
             (self.allocation_limit >= 1_000_000, "the allocation limit is below a million"),
             (self.shard.log_bytes >= MIN_LOG_BYTES, "the log may not be limited to less than 64 MiB"),
             (self.shard.log_bytes / 8 >= chunk_bytes as u64, "the log has room for fewer than eight chunks"),
-            (chunk_bytes.is_multiple_of(IO_ALIGNMENT), "the size of chunks is no multiple of 4096"),
+            (chunk_bytes.is_multiple_of(IO_ALIGNMENT), "the chunk size is not a multiple of 4096"),
             ((MIN_CHUNK_BYTES..1 << 32).contains(&chunk_bytes), "chunks are below 1 MiB or above 4 GiB"),
             (self.writer.max_unacked_bytes >= MIN_UNACKED_BYTES, "too few unacknowledged bytes are allowed"),
         ];

@@ -147,7 +147,7 @@ impl DiskStorage {
 fn wrong_executor_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidInput,
-        "a file of a ring can be opened only by what `Storage::drive` runs",
+        "an io_uring file can be opened only inside `Storage::drive`",
     )
 }
 

@@ -39,7 +39,7 @@ pub struct Inspector<S: Storage> {
 /// When the file is not a page store, or its index is damaged.
 pub async fn image_offsets(storage: &impl Storage, file: &str) -> Result<Vec<(PageId, u64)>, ShardError> {
     let store_id = file.rsplit('-').next().and_then(|id| u64::from_str_radix(id, 16).ok());
-    let store_id = store_id.ok_or_else(|| ShardError::Unusable(format!("{file} is no page store")))?;
+    let store_id = store_id.ok_or_else(|| ShardError::Unusable(format!("{file} is not a page store")))?;
     let store = PageStore::open(storage.open_pages(file).await?, store_id, StoreOptions::default()).await?;
     let mut offsets = Vec::new();
     for page in store.page_ids().await? {
@@ -110,7 +110,7 @@ impl<S: Storage> Inspector<S> {
         if store.is_log_only(segment.control.address.segment) {
             let _ = writeln!(
                 text,
-                "this tail segment has shed its records up to {applied}; a full one has the page"
+                "this tail segment has discarded its records up to {applied}; a full segment has the page"
             );
             return Ok(text);
         }
@@ -142,7 +142,7 @@ impl<S: Storage> Inspector<S> {
         for places in found.chunk_by(|a, b| a.entry.lsn == b.entry.lsn) {
             let lsn = places[0].entry.lsn;
             if segment.control.history.is_truncated(lsn) {
-                let _ = writeln!(text, "record {lsn} was voided by a recovery");
+                let _ = writeln!(text, "record {lsn} was truncated by a recovery");
                 continue;
             }
             let Some(place) = places.iter().find(|place| place.entry.copies.contains(slot)) else {
@@ -227,7 +227,7 @@ impl<S: Storage> Inspector<S> {
 fn find_segment(recovered: &RecoveredNode, page: PageId) -> Result<(PgId, &SegmentState), ShardError> {
     let segments = &recovered.state.segments;
     let Some(any) = segments.values().next() else {
-        return Err(ShardError::Unusable("the node remembers no segment".into()));
+        return Err(ShardError::Unusable("the node has no segments".into()));
     };
     let pg = any.control.geometry.pg_of(page);
     let segment = segments.values().find(|segment| segment.control.address.pg == pg);
@@ -263,7 +263,7 @@ fn describe_chunk(
     from: Lsn,
     upto: Lsn,
 ) {
-    let _ = writeln!(text, "chunk file {} in lap {}", chunk.file_number, chunk.generation.get());
+    let _ = writeln!(text, "chunk file {} in generation {}", chunk.file_number, chunk.generation.get());
     for range in &scanned.scan.unreadable {
         let (first, sectors) = (range.start / SECTOR_BYTES, range.len() / SECTOR_BYTES);
         let _ = writeln!(text, "  sectors {first} and on, {sectors} in all: no readable block");

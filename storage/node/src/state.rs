@@ -130,9 +130,9 @@ impl NodeState {
     pub fn apply_items(&mut self, mut items: &[u8]) -> Result<(), StateError> {
         while !items.is_empty() {
             let (header, rest) =
-                items.split_at_checked(ITEM_HEADER_BYTES).ok_or(StateError("an item is cut off"))?;
+                items.split_at_checked(ITEM_HEADER_BYTES).ok_or(StateError("an item is truncated"))?;
             let (item, rest) =
-                rest.split_at_checked(u32_at(header, 1) as usize).ok_or(StateError("an item is cut off"))?;
+                rest.split_at_checked(u32_at(header, 1) as usize).ok_or(StateError("an item is truncated"))?;
             match header[0] {
                 HISTORY_TAG => self.apply_history(item)?,
                 SEGMENT_TAG => self.apply_segment(item)?,
@@ -146,9 +146,9 @@ impl NodeState {
     }
 
     fn apply_history(&mut self, item: &[u8]) -> Result<(), StateError> {
-        let (epoch, ranges) = item.split_at_checked(8).ok_or(StateError("a history is cut off"))?;
+        let (epoch, ranges) = item.split_at_checked(8).ok_or(StateError("a history is truncated"))?;
         let (ranges, []) = ranges.as_chunks::<24>() else {
-            return Err(StateError("a history is cut off"));
+            return Err(StateError("a history is truncated"));
         };
         let ranges = ranges.iter().map(|range| TruncatedRange {
             after: Lsn::new(u64_at(range, 0)),
@@ -163,7 +163,7 @@ impl NodeState {
 
     fn apply_segment(&mut self, item: &[u8]) -> Result<(), StateError> {
         let (head, control) =
-            item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is cut off"))?;
+            item.split_at_checked(SEGMENT_HEADER_BYTES).ok_or(StateError("a segment is truncated"))?;
         let lsn = |at: usize| Lsn::new(u64_at(head, 8 + at * 8));
         let point = RestorePoint {
             linked: lsn(0),

@@ -20,7 +20,7 @@ pub enum DecodeError {
     #[error("{0} bytes are left over")]
     Trailing(usize),
     /// The bytes use a protocol version that this build does not support.
-    #[error("protocol version {0} is not spoken here")]
+    #[error("protocol version {0} is not supported")]
     Version(u8),
     /// The message kind is unknown.
     #[error("unknown message kind {0}")]

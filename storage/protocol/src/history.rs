@@ -34,22 +34,22 @@ pub struct TruncationHistory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     /// A range ends at or before its start.
-    #[error("a voided range is empty")]
+    #[error("a truncated LSN range is empty")]
     EmptyRange,
     /// The ranges are not in ascending order with live LSNs between them.
-    #[error("voided ranges are out of order")]
+    #[error("truncated LSN ranges are out of order")]
     OutOfOrder,
     /// A range's epoch is above the history's own, or the epochs do not increase along the list.
-    #[error("the epochs of voided ranges are out of order")]
+    #[error("the epochs of truncated LSN ranges are out of order")]
     EpochOutOfOrder,
     /// A new range starts from an LSN that is itself truncated.
-    #[error("a voided range starts inside an earlier one")]
+    #[error("a truncated LSN range starts inside an earlier one")]
     StartsInTruncatedRange,
     /// A new range ends below an old one, or its epoch is not above the history's.
-    #[error("a voided range does not extend the history")]
+    #[error("a truncated LSN range does not extend the history")]
     NotAnExtension,
     /// There are more than `MAX_TRUNCATED_RANGES` ranges.
-    #[error("the history lists too many voided ranges")]
+    #[error("the history lists too many truncated LSN ranges")]
     TooLong,
 }
 

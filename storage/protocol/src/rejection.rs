@@ -33,7 +33,7 @@ pub enum RejectReason {
         installed: VolumeEpoch,
     },
     /// The requester's membership has been superseded.
-    #[error("membership epoch {current} has replaced the one asked under")]
+    #[error("the request's membership epoch has been superseded by epoch {current}")]
     StaleMembership {
         /// The segment's newest membership epoch.
         current: MembershipEpoch,
@@ -70,7 +70,7 @@ pub enum RejectReason {
     #[error("too many records wait for a gap to close")]
     TooManyGaps,
     /// A flush failed, so the segment's log is unusable and the segment must be rebuilt from its peers.
-    #[error("the segment's log is dead after a failed flush")]
+    #[error("the segment's log is unusable after a failed flush")]
     LogDead,
     /// Records or pages that were durable cannot be read back.
     #[error("damaged on media")]
@@ -79,7 +79,7 @@ pub enum RejectReason {
     #[error("out of space")]
     OutOfSpace,
     /// The requested records have been garbage-collected. Their changes are in the pages.
-    #[error("records at or below {floor} have been collected")]
+    #[error("records at or below {floor} have been garbage-collected")]
     RecordsCollected {
         /// The highest LSN that has been garbage-collected.
         floor: Lsn,
@@ -88,7 +88,7 @@ pub enum RejectReason {
     #[error("a tail segment keeps no pages")]
     NoPages,
     /// The history truncates records that this segment no longer tracks individually, so the segment must be rebuilt.
-    #[error("the history voids records at or below {linked}, which can no longer be undone here")]
+    #[error("the history truncates records at or below {linked}, which can no longer be undone here")]
     HistoryTooDeep {
         /// The LSN up to which records are no longer tracked individually.
         linked: Lsn,

@@ -39,13 +39,13 @@ pub(crate) enum LinkError {
     Connect(#[from] quinn_proto::ConnectError),
     #[error(transparent)]
     Connection(#[from] quinn_proto::ConnectionError),
-    #[error("it means an earlier start of this node")]
+    #[error("the connection was meant for this node before its restart")]
     Restarted,
     #[error("it does not speak the protocol: {0}")]
     Decode(#[from] DecodeError),
-    #[error("it is not who it should be: {0}")]
+    #[error("the peer's identity is wrong: {0}")]
     WrongIdentity(&'static str),
-    #[error("it broke the rules: {0}")]
+    #[error("protocol violation: {0}")]
     ProtocolViolation(&'static str),
     #[error("it closed the connection")]
     Closed,

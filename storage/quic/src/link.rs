@@ -151,7 +151,7 @@ impl Link {
         self.receive_greeting()?;
         match self.state {
             LinkSetupState::Accepting { .. } if now > self.started_at + GREETING_TIMEOUT => {
-                Err(LinkError::ProtocolViolation("it does not say who it is"))
+                Err(LinkError::ProtocolViolation("it did not identify itself"))
             }
             _ => Ok(()),
         }
@@ -183,13 +183,13 @@ impl Link {
         }
         let rest = received
             .strip_prefix(&MAGIC)
-            .ok_or(LinkError::ProtocolViolation("its stream begins with something else"))?;
+            .ok_or(LinkError::ProtocolViolation("its stream begins with an unexpected message"))?;
         let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
         // Acknowledgements have priority over pages, and single pages over ranges.
         self.open(
-            name.ok_or(LinkError::WrongIdentity("its name is no member's"))?,
+            name.ok_or(LinkError::WrongIdentity("its name is not a member name"))?,
             [Lane::Reads, Lane::Changes],
         )
     }
@@ -271,7 +271,7 @@ impl Link {
             failed => {
                 messages.truncate(first);
                 self.close(
-                    failed.err().unwrap_or(LinkError::ProtocolViolation("this member may not say that")),
+                    failed.err().unwrap_or(LinkError::ProtocolViolation("this member is not allowed to send that message")),
                 );
             }
         }

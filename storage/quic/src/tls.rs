@@ -148,7 +148,7 @@ fn replace(path: &Path, text: &str) {
     let rename =
         |()| fs::rename(&draft, path).map_err(|source| QuicError::File { path: path.into(), source });
     if let Err(error) = write_file(draft.clone(), text, 0o600).and_then(rename) {
-        tracing::warn!(%error, "certificates are without a second copy");
+        tracing::warn!(%error, "could not write the second copy of the certificates");
     }
 }
 
@@ -170,13 +170,13 @@ impl Identity {
                 return Ok(identity);
             }
             Err(error) => {
-                format!("those of {name} in \"{}\" are missing or damaged: {error}", directory.display())
+                format!("the certificates of {name} in \"{}\" are missing or damaged: {error}", directory.display())
             }
         };
         let identity = Self::parse(&copy, name).map_err(|_| QuicError::Certificates(error))?;
         for ((path, text), sound) in paths.iter().zip(texts).zip(copy.split(SEPARATOR)) {
             if text != sound {
-                tracing::warn!(file = %path.display(), "a damaged file is written again from its copy");
+                tracing::warn!(file = %path.display(), "restoring a damaged file from its copy");
                 replace(path, sound);
             }
         }

@@ -65,7 +65,7 @@ impl Download {
         };
         let Some(piece) = body.try_next().await? else {
             let is_whole = self.received_bytes >= self.version.size;
-            return if is_whole { Ok(None) } else { Err(crate::generic_error("the answer has ended early")) };
+            return if is_whole { Ok(None) } else { Err(crate::generic_error("the response ended early")) };
         };
         self.received_bytes += piece.len() as u64;
         self.body = Some(body);

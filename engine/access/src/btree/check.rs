@@ -196,7 +196,7 @@ impl BTree {
             if last.is_deleted() || (last.high_key(), last.right()) != expected {
                 self.ignore_error_if_changed(
                     &witnesses,
-                    Err(corrupted(&child.page, "the level above it knows other children")),
+                    Err(corrupted(&child.page, "its parent level lists different children")),
                 )?;
             }
         }
@@ -221,7 +221,7 @@ fn check_order(page: &Page, node: Node<'_>, low: &[u8]) -> PgResult<()> {
         let key = if node.level() == 0 { node.leaf_key(slot) } else { node.bound(slot) };
         let is_first_bound = node.level() > 0 && slot == FIRST_SLOT;
         if node.level() == 0 && key.len() < TID_BYTES {
-            return Err(corrupted(page, "an entry without a place"));
+            return Err(corrupted(page, "an entry without a TID"));
         }
         if last.is_some_and(|last| &last[..] >= key) {
             return Err(corrupted(page, "entries are out of order"));

@@ -70,7 +70,7 @@ impl BTree {
         let page = pin.read();
         steps.count(&self.main, &page)?;
         if Node::new(&page)?.level() > 0 && !self.pool().is_replaying() {
-            return Err(corrupted(&page, "a leaf's right link leads to it, but it is no leaf"));
+            return Err(corrupted(&page, "a leaf's right link leads to it, but it is not a leaf"));
         }
         drop(page);
         Ok(FoundNode { block, pin })

@@ -117,6 +117,6 @@ impl Downlink {
         let covers = |key| union_pair(columns, &own, key) == own || union_pair(columns, key, &own) == own;
         (0..child.len())
             .any(|slot| !covers(child.key(slot)))
-            .then_some("its parent's key does not stand for all it has")
+            .then_some("its parent's key does not cover all of its keys")
     }
 }

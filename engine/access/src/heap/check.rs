@@ -148,7 +148,7 @@ impl Heap {
             }
             Item::Redirect(to) if !tuple(page, to).is_some_and(|row| row.has_flag(mask::HEAP_ONLY)) => {
                 return of_row(format!(
-                    "line pointer redirection to offset {to}, which is no heap-only tuple"
+                    "line pointer redirection to offset {to}, which is not a heap-only tuple"
                 ));
             }
             _ => return Ok(None),

@@ -309,5 +309,5 @@ fn next_chunk_tid(piece: TupleRef<'_>) -> PgResult<Tid> {
 
 #[cold]
 fn missing_chunk_error() -> PgError {
-    PgError::data_corrupted("a piece of a long value is missing")
+    PgError::data_corrupted("a chunk of a TOASTed value is missing")
 }

@@ -131,7 +131,7 @@ impl Heap {
 
     fn toast_pointer_for(&self, value: ToastPointer) -> PgResult<StoredToastPointer> {
         if value.storage != self.node().0 {
-            return Err(PgError::internal("a long value is in another table's storage"));
+            return Err(PgError::internal("a TOASTed value is in another table's storage"));
         }
         Ok(StoredToastPointer { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
     }

@@ -123,7 +123,7 @@ impl Ddl<'_> {
                 }
             }
         }
-        Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many enum labels were added at this place")
+        Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "too many enum labels were added at this position")
             .hint("Create a type with all the labels, and change the columns to it."))
     }
 

@@ -138,7 +138,7 @@ impl AggregateBuilder {
     /// Adds a grouping key. `out` receives its value from the group's first row.
     fn add_key(&mut self, plan: &Plan, key: &GroupKey, repr: Repr, out: Slot) -> TranslateResult<()> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
-            return reject("grouping by an operator of its own");
+            return reject("grouping by a custom operator");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         if has_bytewise_equality(plan, key) {

@@ -270,7 +270,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
         return reject("a join under a nondeterministic collation");
     }
     if key.equality.function.is_some() && !(is_float(mine) && is_float(other)) {
-        return reject("a join by an operator of its own");
+        return reject("a join by a custom operator");
     }
     if mine == other && mine.is_natively_comparable() && !padded {
         return Ok(OutputColumn::Slot(slot, mine));

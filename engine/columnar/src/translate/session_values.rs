@@ -25,7 +25,7 @@ impl Translator<'_> {
             return reject(format!("function {} with computed arguments", site.name));
         };
         if self.plan.call_sites.iter().any(|site| site.proc_oid == SET_CONFIG) {
-            return reject(format!("function {} beside set_config", site.name));
+            return reject(format!("function {} together with set_config", site.name));
         }
         self.reader_set = None;
         self.session_requests.calls.push((function, id, args));

@@ -27,7 +27,7 @@ impl Translator<'_> {
             matches!(self.plan_node(NodeId(*id)).kind, NodeKind::Result { one_time_filter: None, .. })
         };
         if !inner.supplied.keys().all(is_bare) {
-            return reject("subqueries in expressions that read other rows than tables'");
+            return reject("subqueries in expressions that read rows not from tables");
         }
         self.subqueries.push(id);
         match &subplan.kind {

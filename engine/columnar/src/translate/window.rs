@@ -93,7 +93,7 @@ impl Translator<'_> {
     /// Returns a column whose bytes are identical for equal keys.
     fn equality_column(&self, key: &GroupKey) -> TranslateResult<OutputColumn> {
         if key.equality.function.is_some() || key.equality.collator.is_some() {
-            return reject("a window by an operator of its own");
+            return reject("a window with a custom operator");
         }
         let (slot, type_oid) = (key.slot, key.equality.type_oid);
         Ok(if has_bytewise_equality(self.plan, key) {
@@ -149,7 +149,7 @@ impl Translator<'_> {
 
     fn frame_offset(&mut self, value: &Value, which: &str) -> TranslateResult<Datum> {
         let (code, what) = match &self.eval_context.frame[value.slot.index()] {
-            _ if !value.program.steps.is_empty() => return reject("a frame whose offset is no constant"),
+            _ if !value.program.steps.is_empty() => return reject("a frame whose offset is not a constant"),
             // A parameter has no value until the plan runs.
             Datum::Null if self.open.is_none() => return Ok(Datum::Int8(0)),
             Datum::Null => (code::NULL_VALUE_NOT_ALLOWED, "null"),

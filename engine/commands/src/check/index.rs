@@ -79,7 +79,7 @@ impl IndexFaults {
             ("rows indexed under a wrong key", &self.wrong_key),
             ("rows indexed twice", &self.repeated),
             ("rows whose entry holds other values", &self.wrong_values),
-            ("entries that lead to no row", &self.dangling),
+            ("entries that point to no row", &self.dangling),
         ];
         all.into_iter().filter_map(|(what, tally)| rows.describe(what, tally).transpose()).collect()
     }

@@ -24,7 +24,7 @@ pub fn describe(tx: Transaction<'_>, pages: &[PageId]) -> PgResult<Vec<Option<St
                     Fork::Main => "",
                     Fork::FreeSpace => "the free space map of ",
                     Fork::Visibility => "the visibility map of ",
-                    Fork::Overflow => "the long values of ",
+                    Fork::Overflow => "the TOASTed values of ",
                 };
                 for (index, block) in relation.blocks_among(engine.pool(), pages)? {
                     let name = &*class.relname;

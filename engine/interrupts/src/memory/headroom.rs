@@ -78,7 +78,7 @@ pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     release(account);
     Err(error.unwrap_or_else(|| {
         PgError::new(code::OUT_OF_MEMORY, "out of memory")
-            .detail(format!("A long value needs {} kB of free memory.", bytes >> 10))
+            .detail(format!("A large value needs {} kB of free memory.", bytes >> 10))
     }))
 }
 

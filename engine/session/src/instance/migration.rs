@@ -49,7 +49,7 @@ impl Instance {
                     database,
                     error = error.message(),
                     ?migration,
-                    "a migration is left for the next start"
+                    "a migration is postponed to the next start"
                 );
                 false
             });

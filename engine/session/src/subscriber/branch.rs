@@ -49,7 +49,7 @@ pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher
         format!("the publisher of subscription \"{}\" is on another branch of its history", row.subname);
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         .detail(format!("The subscription is at {applied}, and the publisher's log ends at {end}."))
-        .hint("Drop the subscription, and copy the tables anew."))
+        .hint("Drop the subscription, and copy the tables again."))
 }
 
 /// Resumes a suspended subscription at its slot's position, if ALTER SUBSCRIPTION ... SKIP has confirmed that position.
@@ -74,7 +74,7 @@ pub(super) fn resume(
         );
         return Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .detail(format!("It has the publisher's changes up to {applied}, and its slot is at {confirmed}."))
-            .hint(format!("Subscribe anew with another slot. If no other cluster uses this one, and no changes in between are needed, run ALTER SUBSCRIPTION ... SKIP (lsn = '{next}').")));
+            .hint(format!("Create a new subscription with another slot. If no other cluster uses this one, and no changes in between are needed, run ALTER SUBSCRIPTION ... SKIP (lsn = '{next}').")));
     }
     session.begin_work();
     if Definition::read(session, row.oid)?.is_some_and(|now| now.row == *row) {

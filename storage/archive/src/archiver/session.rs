@@ -312,7 +312,7 @@ impl<'a> ArchiveSession<'a> {
         self.folder.put(ObjectName { upto: vdl, ..self.new_name(ObjectKind::Gap) }, &[])?;
         tracing::warn!(
             after = %self.end,
-            "records were gone before they were archived; later moments can be restored from the end of a new base backup on"
+            "log records were discarded before they were archived; point-in-time restore resumes at the end of the next base backup"
         );
         self.worker.status.lock().gap_count += 1;
         (self.end.lsn, self.window_start, self.backup) = (vdl, None, None);
@@ -480,7 +480,7 @@ impl<'a> ArchiveSession<'a> {
                 .folder
                 .store
                 .location
-                .store_error("its log has changed unexpectedly, and is listed again"));
+                .store_error("its log has changed unexpectedly; listing it again"));
         }
         let expired =
             self.expire(limits).and_then(|()| self.folder.save_listing(self.new_name(ObjectKind::Listing)));
@@ -494,7 +494,7 @@ impl<'a> ArchiveSession<'a> {
         };
         let mut status = self.worker.status.lock();
         if let (Some(error), None) = (&error, &status.maintenance_error) {
-            tracing::error!(error, "old objects cannot be deleted or read back; archiving goes on");
+            tracing::error!(error, "old objects cannot be deleted or read back; archiving continues");
         }
         status.maintenance_error = error;
         Ok(())

@@ -75,7 +75,7 @@ impl Store {
             Err(error) if is_conditional && http_status(&error) == Some(NOT_IMPLEMENTED) => {
                 tracing::warn!(
                     archive = %self.location,
-                    "the store has no conditional writes; writers that claim the archive at the same moment are not kept apart"
+                    "the store does not support conditional writes; two writers could claim the archive at the same time"
                 );
                 UNCONDITIONAL.lock().insert(self.location.to_string());
                 self.replace(name, expected, content)

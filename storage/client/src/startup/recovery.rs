@@ -110,7 +110,7 @@ impl Recovery {
             }
         };
         let spawned = std::thread::Builder::new().name("redoubt-opening".into()).spawn(finish);
-        spawned.map_err(|error| OpenError::Unavailable(format!("no thread for the recovery: {error}")))?;
+        spawned.map_err(|error| OpenError::Unavailable(format!("could not start the recovery thread: {error}")))?;
         let _has_locked = told.recv();
         Ok(())
     }
@@ -217,7 +217,7 @@ fn segment_nodes(opening: &RecoveryCore) -> HashMap<SegmentId, NodeId> {
 /// Describes what a stalled recovery is waiting for, and what the operator can do about it.
 fn describe_stall(opening: &RecoveryCore) -> String {
     let Some((pg, group)) = opening.groups_without_quorum().next() else {
-        return format!("recovery stands at {:?}", opening.state());
+        return format!("recovery is waiting in state {:?}", opening.state());
     };
     let votes =
         |segment| group.reports.iter().any(|r| r.from.segment == segment && r.joined && r.is_healthy());
@@ -228,7 +228,7 @@ fn describe_stall(opening: &RecoveryCore) -> String {
         false => "restore a backup, or see redoubt salvage",
     };
     format!(
-        "recovery stands at Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
+        "recovery is waiting in state Sealing: protection group {pg} lacks its segments on nodes {}; if they are lost for good, {remedy}",
         missing.join(", ")
     )
 }

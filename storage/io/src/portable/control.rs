@@ -127,7 +127,7 @@ fn payload(bytes: &[u8]) -> Result<&[u8], &'static str> {
         return Err("not a control file of a known version");
     }
     let stated = u64::from_le_bytes(header[8..16].try_into().expect("eight bytes"));
-    let payload = payload.get(..stated as usize).ok_or("not of the length it states")?;
+    let payload = payload.get(..stated as usize).ok_or("its length does not match its header")?;
     if header[16..] != checksum(&header[..16], payload).to_le_bytes() {
         return Err("checksum mismatch");
     }

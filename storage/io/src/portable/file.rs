@@ -340,7 +340,7 @@ impl FileCore {
         match self.flush_error.get() {
             None => Ok(()),
             Some(error) => {
-                Err(io::Error::other(format!("{}: dead since a flush failed: {error}", self.name)))
+                Err(io::Error::other(format!("{}: unusable since a flush failed: {error}", self.name)))
             }
         }
     }

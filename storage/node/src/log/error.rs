@@ -10,7 +10,7 @@ pub enum LogError {
     #[error("the log failed: {0}")]
     Failed(io::Error),
     /// The log is unusable because of an earlier failure.
-    #[error("the log is dead after a failed flush")]
+    #[error("the log is unusable after a failed flush")]
     Dead,
     /// No chunk is free, and the log is at its size limit or the device is full.
     #[error("no space left in the log")]

@@ -404,7 +404,7 @@ impl<S: Storage> Log<S> {
         if is_full && !self.ring.borrow().is_device_full {
             tracing::error!(
                 file = chunk_name(place),
-                "the disk is full; once the log is, writes wait until space is freed"
+                "the disk is full; when the log fills up too, writes will wait until space is freed"
             );
         }
         self.ring.borrow_mut().is_device_full = is_full;

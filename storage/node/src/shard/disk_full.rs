@@ -24,7 +24,7 @@ impl<S: Storage> Shard<S> {
             || self.is_store_full.get()
             || self.is_waiting_for_space.get() && self.is_reserve_overdrawn();
         if !is_full && self.disk_full_reported_at.take().is_some() {
-            tracing::info!("the disk has room again");
+            tracing::info!("the disk has free space again");
         }
         if !is_full || !self.is_waiting_for_space.get() || self.will_space_be_freed() {
             return;

@@ -390,7 +390,7 @@ impl<S: Storage> Shard<S> {
         }
         let file = self.identity.borrow().store_file_and_id(slot).0;
         let remedy = if self.nodes.len() > 1 {
-            "it is made anew"
+            "rebuilding it"
         } else {
             "its segments are replaced once the other nodes can do without them"
         };

@@ -71,7 +71,7 @@ impl<S: Storage> Shard<S> {
             memories.push(recover_node_state(&log, &mut scanned, &checkpoint, *id, slot).await?);
         }
         let Some(oldest_needed) = memories.iter().filter_map(|memory| memory.state_generation).min() else {
-            return Err(ShardError::Unusable("no node's memory can be read".into()));
+            return Err(ShardError::Unusable("could not read the saved state of any node".into()));
         };
         restore_lost_control_state(&mut memories, &identity);
         let mut nodes = Vec::new();
@@ -141,7 +141,7 @@ impl<S: Storage> Shard<S> {
             tracing::warn!(
                 lap = chunk.generation.get(),
                 blocks = rotten,
-                "copies in the log are damaged, and are written again"
+                "copies in the log are damaged; rewriting them"
             );
             self.update_counters(|counters| {
                 counters.damage_found += rotten;

@@ -57,7 +57,7 @@ impl<S: Storage> Shard<S> {
         let mut identity = identity.into_inner();
         tracing::warn!(
             node = identity.nodes[0].0.get(),
-            "a shard without pages is emptied; its segments are replaced"
+            "resetting a shard that has lost its pages; its segments will be replaced"
         );
         let names = storage.names().await?;
         let within = |folder| names.iter().map(String::as_str).filter(move |name| name.starts_with(folder));

@@ -191,7 +191,7 @@ fn check_binary_cast(tx: Transaction<'_>, from: &Type, to: &Type) -> PgResult<()
     let kept_as =
         |found: &Type| if found.info.representation == 0 { found.oid } else { found.info.representation };
     if !can_relabel(kept_as(from), kept_as(to)) {
-        let what = "a cast without a function between types that are kept differently";
+        let what = "a cast without a function between types that are stored differently";
         return Err(PgError::unsupported(what));
     }
     Ok(())

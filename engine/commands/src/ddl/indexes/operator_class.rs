@@ -259,7 +259,7 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
         && !is_for_keys_only(scope, &row)?
     {
         return Err(PgError::unsupported(format!(
-            "a default {} operator class with a function of its own",
+            "a default {} operator class with a custom function",
             method.name
         )));
     }

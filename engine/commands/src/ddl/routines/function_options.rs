@@ -66,7 +66,7 @@ impl<'a> FunctionOptions<'a> {
             Kind::Window => self.is_window = true,
             Kind::Cost(text) => self.cost = Some(parse_positive(text, "COST")?),
             Kind::Rows(text) => self.rows = Some(parse_positive(text, "ROWS")?),
-            Kind::Support(_) => return Err(PgError::unsupported("SUPPORT functions of users")),
+            Kind::Support(_) => return Err(PgError::unsupported("user-defined SUPPORT functions")),
             Kind::Set(setting) => self.settings.push(setting),
             Kind::Parallel(word) => {
                 self.parallel = Some(match word.as_str() {

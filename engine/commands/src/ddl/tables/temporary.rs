@@ -91,7 +91,7 @@ pub fn clean_temporary_schemas(tx: Transaction<'_>) -> PgResult<()> {
         let dropped = ddl.drop_dependents(address, DeletionBehavior::Cascade)?;
         if !dropped.objects.is_empty() {
             let objects = dropped.objects.len();
-            tracing::info!(schema = &*schema.nspname, objects, "dropped what a crash had left");
+            tracing::info!(schema = &*schema.nspname, objects, "dropped temporary objects left by a crash");
         }
     }
     Ok(())

@@ -146,7 +146,7 @@ impl Binder<'_> {
         match result {
             Err(error) if is_definition_error(&error) => {
                 let object = self.ddl.describe(holder)?;
-                tracing::warn!(object, error = error.message(), "a definition cannot be read and stays SQL");
+                tracing::warn!(object, error = error.message(), "could not analyze a definition; keeping it as SQL text");
                 self.is_complete.set(false);
                 Ok(())
             }
@@ -372,7 +372,7 @@ impl SqlDefinition<'_> {
             if objects.iter().any(is_new) {
                 return Err(PgError::new(
                     code::AMBIGUOUS_FUNCTION,
-                    "a name finds another function than it did",
+                    "a name now resolves to a different function",
                 ));
             }
         }

@@ -66,15 +66,15 @@ impl AcquiredSlot {
         let history = self.slot().history;
         if start == Lsn::ZERO && history.branch_lsn.is_some() && !history.is_accepted {
             return Err(self
-                .other_branch_error("Its client names no position, and may have changes that this cluster does not have.".into())
-                .hint("Make the slot and its client's copy anew. To read on anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
+                .other_branch_error("Its client did not specify a start position, and may have changes that this cluster does not have.".into())
+                .hint("Recreate the slot and its client's copy of the data. To continue anyway, call pg_replication_slot_advance() with the slot's confirmed_flush_lsn."));
         }
         if !self.has_position(start, history)? {
             self.set_history(BranchHistory { foreign_lsn: Some(start.get()), ..history })?;
             let (high, low) = (start.get() >> 32, start.get() as u32);
             return Err(self
                 .other_branch_error(format!("The client's position {high:X}/{low:X} is not in this cluster's history."))
-                .hint("Drop the subscription, or the slot and the client's stored position, and copy the tables anew."));
+                .hint("Drop the subscription, or the slot and the client's stored position, and copy the tables again."));
         }
         self.set_history(BranchHistory { foreign_lsn: history.foreign_lsn, ..BranchHistory::default() })
     }

@@ -179,7 +179,7 @@ impl ArchiveSession<'_> {
             (Some(content), true) => drop(store.put(&name, &content)?),
             (Some(content), false) => self.folder.rewrite(name, &content)?,
             (None, false) if self.is_needed_for_latest(&name) => {
-                tracing::warn!(%name, "the volume no longer has what the object held; making a full base backup");
+                tracing::warn!(%name, "the damaged object cannot be rebuilt from the volume; making a full base backup");
                 self.backup = None;
                 return self.renew();
             }

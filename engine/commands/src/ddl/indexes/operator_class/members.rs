@@ -135,7 +135,7 @@ impl Family<'_, '_> {
         }
         // Indexes of a built-in family would evaluate the operator without calling its function.
         if is_built_in(self.oid) && redoubt_functions::builtin(&self.proc(row.oprcode)?.prosrc).is_none() {
-            return Err(PgError::unsupported("an operator with a function of its own in a built-in family"));
+            return Err(PgError::unsupported("an operator with a custom function in a built-in family"));
         }
         Ok((row.oid, [left, right]))
     }
