@@ -198,7 +198,7 @@ assert.equal(psql('SHOW redoubt.instance'), 'instance-2');
 await open('Events');
 for (const event of [
   /Failoverinstance-1stepping down/, /Failoverinstance-2promoted/, /Restartinstance-1started as a reader/,
-  /Repairinstance-1storage node 3 is down/, /Backupinstance-1the snapshot "before-migration" is taken/, /a drill has proven the archive/,
+  /Repairinstance-1storage node 3 is down/, /Backupinstance-1created snapshot "before-migration"/, /a drill has proven the archive/,
 ]) await see(event, 'tr');
 await picture('events');
 await press('Failover');

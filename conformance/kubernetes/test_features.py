@@ -230,7 +230,7 @@ class Moves(Tenant):
         # No release with other formats runs on Kubernetes, so the record is made to say that this image is one.
         record = json.loads(self.get("configmap", "placed-state")["data"]["record.json"]) | {"formats": "directory 1"}
         self.kubectl("patch", "configmap", "placed-state", "-p", json.dumps({"data": {"record.json": json.dumps(record)}}))
-        cluster.refuses("cannot run beside", image="redoubt:next")
+        cluster.refuses("cannot run alongside", image="redoubt:next")
         cluster.change(image="redoubt:next", allowDowntime=True).settled()
         self.assertEqual((cluster.sql("TABLE t"), cluster.status()["image"]), ("1", "redoubt:next"))
         cluster.delete()

@@ -171,7 +171,7 @@ mod tests {
             ("accessRules: ['']", "must begin with"),
             ("accessRules: ['hostssl all all all md5']", "needs tlsSecret"),
             ("databases: [{name: d, owner: metadata}]", "reserved"),
-            ("roles: [{name: postgres, login: false}]", "needs its login"),
+            ("roles: [{name: postgres, login: false}]", "allowed to log in"),
             ("zones: [a, b, b]", "3 different"),
             ("zones: [a], copies: 1", ""),
             ("snapshots: {schedule: nightly}", "snapshots.schedule"),
@@ -213,7 +213,7 @@ mod tests {
         expect(accept_formats(nine, ten, false), "set allowDowntime");
         expect(accept_formats(nine, ten, true), "");
         expect(accept_formats(ten, nine, true), "too old");
-        expect(accept_formats("", "", true), "does not tell");
+        expect(accept_formats("", "", true), "did not report");
         assert_eq!(accept_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
     }
 

@@ -23,7 +23,7 @@ const POSTGRES_PROBLEMS: &str = "
     SELECT 'the source has no free worker; raise max_logical_replication_workers'
     WHERE current_setting('max_logical_replication_workers')::int <= (SELECT count(*) FROM pg_subscription WHERE subenabled)";
 const ENCODING_WARNING: &str = "
-    SELECT format('On the way back, the source stops following at the first %s',
+    SELECT format('In reverse replication, the source stops following at the first %s',
         CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
     FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
 /// A SQL condition for whether applying a change to the table `c` would repeat what a trigger has already done, or call

@@ -218,7 +218,7 @@ fn unsupported_queries_fail_when_datafusion_is_forced() {
         ("SELECT p FROM t", "columns of type tsvector"),
         ("SELECT c::int8[] FROM t", "casts of arrays"),
         ("SELECT a::regclass::int8 FROM t", "a cast to type regclass"),
-        ("SELECT count(*) FROM generate_series(1, 3) WHERE now() > '2000-01-01'", "tested once"),
+        ("SELECT count(*) FROM generate_series(1, 3) WHERE now() > '2000-01-01'", "one-time filter"),
         ("SELECT ctid FROM t", "system columns"),
         ("SELECT t FROM t", "whole-row references"),
         ("SELECT (SELECT max(a) FROM t WHERE a < o.a) FROM t o", "correlated subqueries in expressions"),

@@ -67,7 +67,7 @@ fn functions_that_read_catalogs_or_change_the_session_use_the_row_executor() {
     check(
         "max(set_config('shop.sum', (current_setting('shop.sum')::int + id)::text, true))",
         "3",
-        "beside set_config",
+        "together with set_config",
     );
 }
 

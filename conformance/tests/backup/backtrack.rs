@@ -115,7 +115,7 @@ fn an_interrupted_backtrack_is_never_visible() {
     assert!(whole == "5000" || whole == "10000", "{whole}");
     let standby = start(&standby.kill(), &[]);
     let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");
-    assert!(said.contains("an unfinished backtrack is left out"), "{said}");
+    assert!(said.contains("an unfinished backtrack was ignored"), "{said}");
     assert_eq!(standby.psql("INSERT INTO t VALUES (0); SELECT count(*) - 1 FROM t"), whole);
     drop(standby);
 

@@ -133,7 +133,7 @@ fn a_source_that_was_stopped_cleanly_may_start_again() {
         assert_eq!(branch.psql(&format!("SELECT pg_current_wal_lsn() > '{foreign}'")), "t");
         assert_eq!([&foreign, &shared].map(|lsn| can_stream_from(&branch, lsn)), [false, true]);
     }
-    assert!(said.contains("is held"), "{said}");
+    assert!(said.contains("is suspended"), "{said}");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_rewound_subscription_skips_changes_only_on_request() {
         insert(&server, 2)
     );
     wait_until("the slot has moved on", || server.psql(&confirmed) == "t");
-    assert!(redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is held"));
+    assert!(redoubt(&["backtrack", "--name", "p"], &other.0).expect("backtracked").contains("is suspended"));
     insert(&server, 3);
     let skip = server.psql("SELECT format('SKIP (lsn = %L)', confirmed_flush_lsn) FROM pg_replication_slots WHERE slot_name = 'sub'");
     wait_until("it names the way out", || Server::log(&other.0).contains(&skip));
@@ -199,7 +199,7 @@ fn a_standby_follows_no_other_branch() {
     }
     let standby = start(&there.0, &LOGICAL);
     let said = redoubt(&["ctl", "promote"], &there.0).expect_err("refused");
-    assert!(said.contains("make this standby anew"), "{said}");
+    assert!(said.contains("recreate this standby"), "{said}");
     assert_eq!(standby.psql("SELECT count(*) FROM t"), "1000");
     drop(standby);
 

@@ -117,7 +117,7 @@ fn a_damaged_clone_origin_gives_no_wrong_results() {
     let child = clone(&home.0, &[]);
     let (origin, away) = (child.0.join("origin"), child.0.join("away"));
     fs::rename(&origin, &away).expect("moved");
-    assert!(Server::start_that_fails(&child.0, unused_port(), &[]).stderr.contains("without its origin"));
+    assert!(Server::start_that_fails(&child.0, unused_port(), &[]).stderr.contains("its origin is required"));
     fs::rename(&away, &origin).expect("moved");
     let part = |path: &PathBuf| path.file_name()?.to_str()?.split('-').nth(4)?.parse::<u32>().ok();
     let mut objects = images(&origin);

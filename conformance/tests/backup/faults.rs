@@ -101,7 +101,7 @@ fn lost_records_leave_a_gap_but_cause_no_wrong_results() {
     assert_eq!(server.stop(), Some(0));
     let server = start(&home.0, &[]);
     server.psql("SELECT pg_switch_wal()");
-    assert!(Server::log(&home.0).contains("records were gone"));
+    assert!(Server::log(&home.0).contains("records were discarded"));
     assert_eq!(count(&home.0, "windows"), 2);
     assert!(restore_error(&home.0, &["--time", &within]).contains("the archive covers"));
     let rows = "SELECT count(*) FROM t";

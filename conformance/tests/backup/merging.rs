@@ -51,7 +51,7 @@ fn starts_and_clones_use_the_saved_listing_until_the_store_differs() {
     let listings = || {
         Vec::from_iter(fs::read_dir(archive_folder(&home.0).join("listings")).expect("a folder").flatten())
     };
-    let was_misled = || Server::log(&home.0).contains("is listed again");
+    let was_misled = || Server::log(&home.0).contains("listing it again");
     let server = start(&home.0, &settings);
     server.psql("SELECT pg_switch_wal(); CREATE TABLE t (bytes bytea)");
     fill(&server);

@@ -105,13 +105,13 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     snapshot("create", "dropped").expect("a snapshot");
     for (sql, error) in [
         ("SELECT redoubt_snapshot('dropped')", "already exists"),
-        ("SELECT redoubt_snapshot('../log')", "a snapshot's name"),
+        ("SELECT redoubt_snapshot('../log')", "a snapshot name"),
         ("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_snapshot('mine')", "permission denied"),
     ] {
         assert!(server.try_psql(sql).expect_err(sql).contains(error), "{sql}");
     }
     assert!(snapshot("create", "kept").expect_err("twice").contains("already exists"));
-    assert!(snapshot("drop", "../log").expect_err("a path").contains("a snapshot's name"));
+    assert!(snapshot("drop", "../log").expect_err("a path").contains("a snapshot name"));
     let mut rounds = 0;
     wait_until("the oldest part goes", || {
         // Each round writes 320 kB of log.

@@ -41,7 +41,7 @@ fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
     copy(&home.0, &copied);
     run(&copied, &archive, "INSERT INTO t VALUES ('staging')");
     // So far this is indistinguishable from a move to another disk.
-    assert!(promote(&there).expect_err("in doubt").contains("has gone on without this archive"));
+    assert!(promote(&there).expect_err("in doubt").contains("has continued without this archive"));
     fs::rename(&home.0, &renamed).expect("renamed");
     run(&renamed, &archive, "INSERT INTO t VALUES ('production')");
     assert!(promote(&there).expect("promoted").contains("nothing is lost"));
@@ -89,7 +89,7 @@ fn a_primary_that_runs_without_its_archive_does_not_look_stopped() {
         let server = start(&home.0, &[setting]);
         wait_until("the standby is told", is_failing);
         assert_eq!(server.stop(), Some(0));
-        assert!(promote(&there).expect_err(setting).contains("has gone on without this archive"));
+        assert!(promote(&there).expect_err(setting).contains("has continued without this archive"));
         run(&home.0, &archive, "");
         wait_until("it follows again", || !is_failing());
     }

@@ -86,7 +86,7 @@ fn a_copy_whose_configuration_does_not_load_is_reported_as_failed() {
     server.psql("CREATE TABLE t AS SELECT 7");
     with_appended_line(&home.0.join("pg_hba.conf"), "slip", || {
         redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
-        assert!(restore(&home.0, &[ONE_COPY], &new.0).expect_err("a slip").contains("no server starts"));
+        assert!(restore(&home.0, &[ONE_COPY], &new.0).expect_err("a slip").contains("server cannot start"));
     });
     fs::copy(home.0.join("pg_hba.conf"), new.0.join("pg_hba.conf")).expect("copied");
     assert_eq!(Server::start(&new.0).psql("TABLE t"), "7");
@@ -105,7 +105,7 @@ fn a_damaged_base_backup_is_skipped_or_reported_as_unverified() {
     let (_early_home, early) = start_standby(&home.0, &[ONE_COPY]);
     assert_eq!(server.stop(), Some(0));
     damage_rows(&archive_folder(&home.0));
-    assert_rejected_without_stop(&early, &["ctl", "promote"], "lacks pages");
+    assert_rejected_without_stop(&early, &["ctl", "promote"], "is missing pages");
 
     let (_late_home, late) = start_standby(&home.0, &[ONE_COPY]);
     assert!(redoubt(&["ctl", "promote"], &late.dir).expect("promoted").contains("nothing is lost"));

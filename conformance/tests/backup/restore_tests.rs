@@ -165,7 +165,7 @@ fn the_loss_of_the_last_objects_is_noticed() {
     let log = objects(&archive_folder(&home.0), "log");
     log.iter().filter(|path| **path >= first_lost).for_each(|path| fs::remove_file(path).expect("removed"));
     assert!(verify(&home.0).expect_err("cut").contains("is missing"));
-    assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("has lost its end"));
+    assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("previously reached"));
 }
 
 #[test]
@@ -181,10 +181,10 @@ fn the_loss_of_the_last_objects_is_noticed_after_a_crash() {
         owner() != before
     });
     server.kill();
-    assert!(!restore(&home.0, &["--copies=1"], &whole.0).expect("restored").contains("has lost"));
+    assert!(!restore(&home.0, &["--copies=1"], &whole.0).expect("restored").contains("previously reached"));
     let log = objects(&archive, "log");
     log.iter().filter(|path| **path >= first_lost).for_each(|path| fs::remove_file(path).expect("removed"));
-    assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("has lost its end"));
+    assert!(restore(&home.0, &["--copies=1"], &new.0).expect("what is left").contains("previously reached"));
 }
 
 #[test]
@@ -196,5 +196,5 @@ fn a_restore_whose_volume_does_not_open_fails_and_leaves_no_files() {
     let folder = archive_folder(&server.kill());
     objects(&folder, "images").iter().for_each(|path| keep_pages(&folder, path, |count| count.min(1)));
     let said = crate::restore_error(&home.0, &["--copies=1"]);
-    assert!(said.contains("does not open"), "{said}");
+    assert!(said.contains("could not open the resulting volume"), "{said}");
 }

@@ -50,12 +50,12 @@ fn an_unmounted_archive_is_not_treated_as_deleted() {
     check_refusal("it may be a mount point");
     // The archive's standbys must find out that the server started again after its clean stop.
     let server = start(&home.0, &["archive_mode=off"]);
-    wait_until("it misses the archive", || server.log_tail().contains("standbys of the former archive"));
+    wait_until("it misses the archive", || server.log_tail().contains("could not mark the former archive"));
     fs::rename(&disk, &archive).expect("moved");
     wait_until("the archive says so", || {
         redoubt(&["ctl", "backup", "list"], &archive)
             .expect("a list")
-            .contains("gone on without this archive")
+            .contains("continued without this archive")
     });
 }
 

@@ -5,7 +5,7 @@ use redoubt_conformance::Server;
 
 const DISTRIBUTE: &str = "SET redoubt.max_readers_per_query = 3; SET min_parallel_table_scan_size = '1MB'";
 /// The log message that is written when a query has failed on the readers.
-const RETRY: &str = "runs again without the readers";
+const RETRY: &str = "retrying a query without the readers";
 
 /// Two tables of a few thousand pages, a partitioned table, and a small one.
 const TABLES: &str = "

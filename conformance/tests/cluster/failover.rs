@@ -103,7 +103,7 @@ fn sessions_move_in_a_switchover() {
         for mut client in tied {
             assert_eq!(client.read_result(), Err("57P01 terminating connection due to switchover".into()));
         }
-        assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is under way");
+        assert_eq!(cluster.run("ctl failover"), "redoubt: a failover is in progress");
         let commit: [(u8, &[u8]); 4] =
             [(b'P', b"\0COMMIT\0\0\0"), (b'B', &[0; 8]), (b'E', &[0; 5]), (b'S', &[])];
         extended.raw.send_bytes(&commit.map(|(kind, body)| message(kind, body)).concat());

@@ -259,7 +259,7 @@ fn a_cutover_rejects_every_difference_until_it_is_fixed() {
     servers.fails(&["--cutover"], &["public.t (2 rows on the source, 2 on the target)"]);
     for (late, reason) in [
         ("UPDATE t SET v = 'late'", "public.t has changed"),
-        ("SELECT nextval('t_id_seq')", "a sequence has moved"),
+        ("SELECT nextval('t_id_seq')", "a sequence has changed"),
         ("CREATE TABLE added AS SELECT 1 AS n", "its schema has changed"),
         ("BEGIN; INSERT INTO t (v) VALUES ('last')", "is writing"),
     ] {

@@ -13,14 +13,14 @@ fn killed_members_are_restarted_and_stopped_ones_are_not() {
     let cluster = Cluster::start_with(0, |_| vec!["--segment-pages=1024".into()]);
     cluster.writer().run("CREATE TABLE t AS SELECT 1 n");
     members::signal(&cluster.server.dir, "node-6", "-TERM");
-    wait_for_log(&cluster, "node-6 has ended: exit code 0; it is not started again");
+    wait_for_log(&cluster, "node-6 has ended: exit code 0; not restarting it");
     ["node-1", "node-3", "node-5", "writer"].iter().for_each(|member| cluster.kill(member));
     cluster.wait_for_readers();
     let mut writer = cluster.writer().with_sql("INSERT INTO t VALUES (2)");
     writer.check("SELECT sum(n) FROM t", "3");
     writer.run("ALTER SYSTEM SET restart_after_crash = off");
     cluster.kill("node-2");
-    wait_for_log(&cluster, "node-2 has ended: signal 9; it is not started again");
+    wait_for_log(&cluster, "node-2 has ended: signal 9; not restarting it");
 }
 
 #[test]

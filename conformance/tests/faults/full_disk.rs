@@ -78,7 +78,7 @@ fn a_blocked_write_can_be_interrupted() {
     std::thread::scope(|scope| {
         scope.spawn(|| assert_eq!(session.run(FLOOD), "57014"));
         wait_until("the disk is full", || {
-            Server::log(&disk.0).contains("writes wait until space is freed") && writes_are_blocked(&server)
+            Server::log(&disk.0).contains("wait until space is freed") && writes_are_blocked(&server)
         });
         server.psql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'INSERT%'");
     });

@@ -179,7 +179,7 @@ impl Operation {
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
         let filling = setup.fill_leaving(self.too_little_mb);
         let said = stage.run(self.command).expect_err("no room");
-        assert!(said.contains("not enough room"), "{said}");
+        assert!(said.contains("not enough space"), "{said}");
         assert!(session.iter_mut().all(|session| session.run("SELECT;") == "00000"));
         drop((filling, session));
         assert_eq!(stage.run_undisturbed(self.command), self.steps());

@@ -70,7 +70,7 @@ fn other_origins_and_wrong_logins_are_rejected() {
 
     let ann = console.log_in("ann", "right", "postgres").unwrap();
     let elsewhere = json!({ "ask": "sizes", "database": "template1" });
-    assert_contains(&console.request(&ann, elsewhere).unwrap_err(), "another authentication method");
+    assert_contains(&console.request(&ann, elsewhere).unwrap_err(), "different authentication method");
     console.server.psql("ALTER ROLE ann NOLOGIN");
     assert_contains(&about(&ann).unwrap_err(), "not permitted to log in");
 }

@@ -81,7 +81,7 @@ fn a_wrong_command_gets_a_helpful_hint() {
         ("redoubt ctl clone -D new", "--from DIR -D NEW_DIR"),
         ("redoubt start -l log", "stays in the foreground"),
         ("redoubt -D data start", "the command comes first"),
-        ("redoubt status .", "a directory follows -D"),
+        ("redoubt status .", "specify the directory with -D"),
         ("PGDATA= redoubt backup", "or set PGDATA"),
         ("redoubt restore --from old", "PGDATA is not read here"),
         ("redoubt ctl backup destroy", "--from <LOCATION>"),
@@ -99,7 +99,7 @@ fn a_postgresql_data_directory_is_not_modified() {
     let shell = Shell::new();
     shell.check("mkdir data; echo 15 >data/PG_VERSION", 0, "");
     for words in ["start", "stop", "reload", "backup", "ctl token postgres", "ctl clone new"] {
-        shell.check(&format!("redoubt {words}"), 1, "PGDATA: directory \"data\" is PostgreSQL's");
+        shell.check(&format!("redoubt {words}"), 1, "PGDATA: directory \"data\" is a PostgreSQL data");
     }
     assert_eq!(shell.run("find . -mindepth 1").1, "./data\n./data/PG_VERSION\n");
 }

@@ -176,7 +176,7 @@ fn a_restore_test_uses_only_the_current_key_and_passes_soon_after_a_rotation() {
     home.check("ctl backup drill", Ok("proven"));
     // The server still has the old key, which a new machine would lack.
     home.with_keys(&[&new]).check("ctl backup drill", Err("not among the given keys"));
-    home.check("ctl backup verify", Err("is unverified"));
+    home.check("ctl backup verify", Err("could not verify"));
     home.with_keys(&[&new, &old]).check("ctl key rotate", Ok(""));
     home.check("ctl backup drill", Err("not among the given keys"));
     server.psql("SELECT pg_reload_conf()");

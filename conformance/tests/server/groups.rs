@@ -111,7 +111,7 @@ fn a_volume_keeps_its_original_segment_size() {
     let exit = Server::start_that_fails(&dir, unused_port(), &SMALL_SEGMENTS);
     assert_ne!(exit.code, Some(0));
     assert!(
-        exit.stderr.contains("holds a volume already; --segment-pages is for a new one"),
+        exit.stderr.contains("holds a volume already; --segment-pages applies only to a new one"),
         "{}",
         exit.stderr
     );

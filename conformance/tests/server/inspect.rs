@@ -56,7 +56,7 @@ fn a_row_is_found_in_the_log_and_on_its_page() {
         (vec!["--node", "9", "--page", "1"], "there is no node 9 here"),
         (vec!["--node", "0", "--page", "99999999999"], "of which the node holds no segment"),
         (vec!["--node", "0"], "required arguments"),
-        (vec!["--node", "0", "--log", "9..1"], "begins before it ends"),
+        (vec!["--node", "0", "--log", "9..1"], "must be before its end"),
     ] {
         let refused = inspect(&dir, &arguments).expect_err("refused");
         assert!(refused.stderr.contains(expect), "{arguments:?}: {}", refused.stderr);

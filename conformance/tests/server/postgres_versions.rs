@@ -45,7 +45,7 @@ fn an_upgraded_cluster_equals_a_new_one() {
     assert!(output(&mut command(&dir, &["ctl", "status"])).contains("PostgreSQL  18"));
     new.kill();
     let refusal = Server::start_that_fails(&dir, unused_port(), &["--postgres-version", "15"]).stderr;
-    assert!(refusal.contains("is of PostgreSQL 18, not 15"), "{refusal}");
+    assert!(refusal.contains("is at PostgreSQL 18, not 15"), "{refusal}");
     let expected = script(&Server::start(&dir), "describe.sql");
 
     let dir = scratch_dir("versions-upgraded");

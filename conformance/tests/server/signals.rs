@@ -78,7 +78,7 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
         others.iter().for_each(|member| members::signal(&server.dir, member, "-HUP"));
         fs::remove_file(&server.pause_file).expect("removed");
         server.wait_until("the reload", |server| {
-            Server::log(&server.dir).contains("has been read again") && server.work_mem() == "7MB"
+            Server::log(&server.dir).contains("reloaded the configuration") && server.work_mem() == "7MB"
         });
         let log = Server::log(&server.dir);
         assert!(!log.contains("has ended"), "{log}");

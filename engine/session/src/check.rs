@@ -365,7 +365,7 @@ mod tests {
         let tables = vec!["t".into(), "pg_am".into()];
         let request = Request { database: Some("postgres".into()), tables, lock_timeout_s: 0 };
         let damaged = run(&instance, &request, &Handle::default())?.damaged;
-        let of_table = "rows indexed twice: 1, at ctid (0,1); entries that lead to no row: 1, at ctid (0,2)";
+        let of_table = "rows indexed twice: 1, at ctid (0,1); entries that point to no row: 1, at ctid (0,2)";
         assert_eq!(
             Vec::from_iter(damaged.iter().map(|finding| (&*finding.problem, finding.repair.as_deref()))),
             [

@@ -455,7 +455,7 @@ spec:
                     x-kubernetes-validations:
                     - message: give either cluster or archive
                       rule: has(self.cluster) != has(self.archive)
-                    - message: archive and folder go together
+                    - message: archive and folder must be given together
                       rule: has(self.archive) == has(self.folder)
                     - message: give at most one of time, lsn, restorePoint and snapshot
                       rule: "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1"
@@ -545,7 +545,7 @@ spec:
                     x-kubernetes-validations:
                     - message: give either cluster or archive
                       rule: has(self.cluster) != has(self.archive)
-                    - message: archive and folder go together
+                    - message: archive and folder must be given together
                       rule: has(self.archive) == has(self.folder)
                     - message: give at most one of time, lsn, restorePoint and snapshot
                       rule: "[has(self.time), has(self.lsn), has(self.restorePoint), has(self.snapshot)].filter(given, given).size() <= 1"
@@ -726,7 +726,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A moment that a Cluster's archive keeps until this object is deleted.
+        description: A point in time that a Cluster's archive keeps until this object is deleted.
         properties:
           spec:
             description: What to keep.

@@ -565,6 +565,6 @@ mod tests {
         );
         let group =
             json!({ "segments": [{ "node": 1, "ready": true }, { "node": 2, "failed": "no space" }] });
-        check(json!({ "groups": [group, group] }), Degraded, &["node 2 takes no writes: no space"]);
+        check(json!({ "groups": [group, group] }), Degraded, &["node 2 does not accept writes: no space"]);
     }
 }

@@ -264,7 +264,7 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn history(&mut self) -> Result<TruncationHistory, DecodeError> {
         let epoch = self.volume_epoch()?;
-        let count = self.count("voided ranges", 24)?;
+        let count = self.count("truncated ranges", 24)?;
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
             ranges.push(TruncatedRange {

@@ -80,7 +80,7 @@ fn a_restore_resumes_with_the_objects_it_has_fetched(store: &S3Server) {
     killed.kill().and_then(|()| killed.wait()).expect("it ends");
     link(ProxyMode::RejectMatching("/log/", "403 Access Denied"));
     assert!(restore(&url, &[], &home.0).expect_err("no log").contains("repeat the command"));
-    assert!(verify(&url).expect_err("no log").contains("is unverified"));
+    assert!(verify(&url).expect_err("no log").contains("could not verify"));
     link(ProxyMode::RejectMatching("/bases/", "403 Access Denied"));
     restore(&url, &["--copies=1"], &home.0).expect_err("the manifest is read anew");
     link(ProxyMode::RejectMatching("/images/", "403 Access Denied"));

@@ -60,7 +60,7 @@ pub(super) fn a_store_without_conditional_writes_works(store: &S3Server) {
     for statement in ["CREATE TABLE t ()", "INSERT INTO t DEFAULT VALUES"] {
         let server = start(&home.0, &[&location_setting(&url)]);
         server.psql(&format!("{statement}; COMMIT; SELECT pg_switch_wal()"));
-        assert!(Server::log(&home.0).contains("the store has no conditional writes"));
+        assert!(Server::log(&home.0).contains("the store does not support conditional writes"));
         server.kill();
     }
     assert_eq!(query_restored(&url, &[], ROWS), "1");

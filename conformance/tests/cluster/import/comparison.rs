@@ -125,7 +125,7 @@ fn reverse_replication_skips_tables_that_its_role_cannot_write() {
     servers.target = servers.target.replace("postgres@", "mover:sesame@");
     servers.succeeds(
         &[&program, "--cutover", "--way-back"],
-        &["On the way back, public.theirs is not followed"],
+        &["In reverse replication, public.theirs is not replicated"],
     );
     new.run("INSERT INTO theirs VALUES (1); INSERT INTO own VALUES (1)");
     wait("PostgreSQL follows", || old.run("TABLE own") == "1");

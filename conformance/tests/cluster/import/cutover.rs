@@ -234,11 +234,11 @@ fn reverse_replication_handles_tables_without_keys() {
     ));
     servers.fails(
         &with(&["--check", "--way-back", "--way-back-connection=user=nobody"]),
-        &["way back cannot be opened"],
+        &["reverse replication cannot be started"],
     );
     servers.succeeds(&with(&[]), &[]);
     old.run("ALTER DATABASE postgres SET default_transaction_read_only = on");
-    servers.succeeds(&with(&["--cutover", "--way-back"]), &["On the way back, public.whole is not followed"]);
+    servers.succeeds(&with(&["--cutover", "--way-back"]), &["In reverse replication, public.whole is not replicated"]);
     new.run(
         "SET search_path = public, lib; UPDATE g SET a = 2 WHERE a = 1; UPDATE event SET n = 2; UPDATE whole SET n = 2;
          INSERT INTO dated VALUES (now()); INSERT INTO audited VALUES (1); SELECT lo_from_bytea(90001, 'new')",
@@ -260,9 +260,9 @@ fn reverse_replication_can_be_aborted_started_later_and_cut_over_while_stuck() {
     let (servers, mut old, mut new) = Servers::start();
     old.run("CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE kept (n int PRIMARY KEY)");
     servers.succeeds(&["--cutover", "--way-back"], &[]);
-    servers.succeeds(&["--abort"], &["The way back is closed"]);
+    servers.succeeds(&["--abort"], &["Reverse replication is stopped"]);
     new.check(LEFT_ON_SOURCE, "");
-    servers.fails(&["--go-back"], &["no way back"]);
+    servers.fails(&["--go-back"], &["no reverse replication"]);
     old.run("INSERT INTO kept VALUES (7)");
     servers.fails(&["--cutover", "--way-back"], &["public.kept has changed"]);
     servers.succeeds(&["--cutover", "--way-back", "--exclude", "TABLE public kept"], &[]);

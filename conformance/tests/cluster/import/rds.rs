@@ -32,7 +32,7 @@ fn the_master_user_can_import_and_rds_service_roles_are_skipped() {
         servers.succeeds(
             &["--check"],
             &[
-                "passed over: rdsadmin, rdsrepladmin, rdstopmgr",
+                "own roles: rdsadmin, rdsrepladmin, rdstopmgr",
                 "ROLE app has rds_iam",
                 "may not read passwords",
             ],

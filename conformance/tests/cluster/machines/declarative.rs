@@ -56,7 +56,7 @@ fn a_configuration_is_replaced_whole_or_not_at_all() {
     site.start("i1");
     assert_fails_with(replace(&site, "work_mem = much", RULES), "work_mem");
     assert_fails_with(replace(&site, "redoubt.shard = 1", RULES), "unrecognized");
-    assert_fails_with(replace(&site, "port = 1", RULES), "belongs to each instance");
+    assert_fails_with(replace(&site, "port = 1", RULES), "is set per instance");
     assert_fails_with(replace(&site, "", "host all"), "pg_hba.conf");
     site.sql("SELECT pg_reload_conf()");
     assert_eq!(site.sql(SHOW_CONFIGURATION), "7MB 3GB on 1");
@@ -128,7 +128,7 @@ fn a_restore_killed_after_creating_its_volume_completes_its_directory() {
         killed.kill().and_then(|()| killed.wait()).expect("it ends");
         site.shell("cp -a archive other").expect("copied");
         for other in [format!("{words} --lsn 0/1"), words.replace("archive", "other")] {
-            assert!(site.run(&other).expect_err(&other).contains("an earlier command has filled"));
+            assert!(site.run(&other).expect_err(&other).contains("an earlier command already loaded"));
         }
         site.run(words).expect(step);
         site.environment.remove("REDOUBT_JOIN");
@@ -157,7 +157,7 @@ fn an_interrupted_promotion_keeps_the_point_in_time_stored_on_the_nodes() {
     assert_eq!(old.stop(), Some(0));
     site.start("i1");
     wait("the log arrives", || site.sql(&format!("SELECT pg_last_wal_receive_lsn() >= '{lsn}'")) == "t");
-    assert_fails_with(site.run("ctl promote -D i1"), "has gone on since");
+    assert_fails_with(site.run("ctl promote -D i1"), "more log since");
     site.run("ctl promote --allow-data-loss -D i1").expect("promoted");
     assert_eq!(site.sql("SELECT pg_is_in_recovery(), * FROM t"), "f|42");
 }
@@ -173,7 +173,7 @@ fn an_archive_is_destroyed_once_no_clone_needs_it() {
     site.shell("mkdir -p other/volume-1 && touch archive/notes other/volume-1/notes").expect("made");
     let destroy = |place| site.run(&format!("ctl backup destroy -D {place}"));
     assert_fails_with(destroy("archive"), "a clone needs snapshot");
-    assert_fails_with(destroy("old"), "is a cluster's directory");
+    assert_fails_with(destroy("old"), "is a cluster's data directory");
     site.run("ctl detach -D i1").expect("detached");
     wait("the snapshot is dropped", || destroy("archive").as_deref() == Ok("the archive is deleted"));
     for place in ["archive", "absent", "other"] {

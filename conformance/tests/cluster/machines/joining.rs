@@ -78,7 +78,7 @@ fn a_cluster_works_with_etcd_tls_and_passwords() {
         ("needs REDOUBT_ETCD_CACERT", "REDOUBT_ETCD_CACERT", "client.pem"),
         ("UnknownIssuer", "REDOUBT_ETCD_CACERT", "ca.pem"),
         ("etcd at", "REDOUBT_ETCD_CERT", "client.pem"),
-        ("go together", "REDOUBT_ETCD_KEY", "etcd.key"),
+        ("set together", "REDOUBT_ETCD_KEY", "etcd.key"),
         ("could not use", "REDOUBT_ETCD_KEY", "client.key"),
         ("user name is empty", "REDOUBT_ETCD_USER", "root:mistyped"),
         ("authentication failed", "REDOUBT_ETCD_USER", "root:se:cret"),

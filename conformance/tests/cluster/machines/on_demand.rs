@@ -169,9 +169,9 @@ fn a_retention_hold_is_released_by_the_clones_name() {
     let name = &list[list.find("clone-").expect("the clone's name")..][.."clone-".len() + 16];
     let release = |name: &str| site.run(&format!("ctl backup release {name} -D old/archive"));
     assert_fails_with(release("clone-x"), "expected a hold's number");
-    assert!(release("clone-0123456789abcdef").expect("no error").contains("has nothing"));
+    assert!(release("clone-0123456789abcdef").expect("no error").contains("has no hold"));
     assert_eq!(hold_count(&site), 1);
-    assert!(release(name).expect("released").contains("no longer keeps"));
+    assert!(release(name).expect("released").contains("has released"));
     assert_eq!(hold_count(&site), 0);
 }
 

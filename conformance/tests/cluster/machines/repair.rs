@@ -139,7 +139,7 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
     site.start("i1");
     wait("an opening", || appointments(&site) > before);
     site.stop("i1");
-    assert!(site.log("i1").contains("the opening was cancelled"));
+    assert!(site.log("i1").contains("opening the volume was cancelled"));
 
     // Node 3 has missed the last commit.
     site.start("n3 i1");

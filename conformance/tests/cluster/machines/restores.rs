@@ -66,7 +66,7 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     run("ctl snapshot create s -D n1");
     site.sql("DELETE FROM t WHERE n > 10");
     run("ctl clone clone -D n2");
-    assert_fails_with(site.run("backtrack -D n1 --snapshot s"), "name the directory of an instance");
+    assert_fails_with(site.run("backtrack -D n1 --snapshot s"), "specify the directory of an instance");
     run("restore --from FAR -D local --snapshot s");
     for (name, rows) in [("clone", "10"), ("local", "4000")] {
         assert_eq!(Server::start(&site.home.join(name)).psql(ROWS), rows);
@@ -166,7 +166,7 @@ fn instances_that_do_not_share_their_archive_warn_and_keep_running() {
     wait("the former writer notices", || is_told("on instance-1, "));
     site.stop("i1 i2");
     for (place, warning) in
-        [("i1", "has not reached this archive"), ("i1/archive", "gone on without this archive")]
+        [("i1", "has not written to this archive"), ("i1/archive", "continued without this archive")]
     {
         let said = site.run(&format!("ctl backup list -D {place}")).expect("a list");
         assert!(said.contains(warning), "{said}");

@@ -248,7 +248,7 @@ impl Fixture {
     pub fn resume_until_blocked(&self, running: &mut Child) {
         fs::remove_file(self.steps.join("waiting")).expect("removed");
         poll_until("it ends or waits", || {
-            self.has_ended(running) || self.command_log().contains("the backtrack waits")
+            self.has_ended(running) || self.command_log().contains("the backtrack is waiting")
         });
     }
 

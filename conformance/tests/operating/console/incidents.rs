@@ -54,7 +54,7 @@ fn events_survive_a_stop_and_a_crash() {
     let console = start();
     console.wait_for_event("restart, writer: stopped");
     let mut events = console.events();
-    assert!(events.contains(&"backup, writer: the snapshot \"first\" is taken".into()), "{events:?}");
+    assert!(events.contains(&"backup, writer: created snapshot \"first\"".into()), "{events:?}");
     events.retain(|event| event.starts_with("restart"));
     let started = "restart, writer: started as the writer";
     assert_eq!(events, [started, "restart, writer: stopped", started]);

@@ -95,7 +95,7 @@ fn a_start_that_drops_options_is_reported() {
     shell.check("echo work_mem=9MB >>data/postgresql.conf", 0, "");
 
     let server = shell.start("data", "");
-    let lacks = "lacks options of an earlier one: -c archive_mode=on -c app.key=<hidden>\n";
+    let lacks = "options that an earlier start had: -c archive_mode=on -c app.key=<hidden>\n";
     assert!(shell.check("redoubt status", 0, lacks).starts_with("degraded"));
     assert!(Server::log(&server.dir).contains(lacks));
     shell.check("grep -c hunter2 data/last_start.json", 1, "0");
@@ -107,7 +107,7 @@ fn a_start_that_drops_options_is_reported() {
     shell.check("redoubt ctl forget-options", 0, "no option was dropped");
     assert_eq!(shell.check("redoubt status -s", 0, ""), "");
     server.psql("ALTER SYSTEM SET archive_mode = on");
-    assert!(shell.check("redoubt status", 0, "wait for a restart: archive_mode\n").starts_with("healthy"));
+    assert!(shell.check("redoubt status", 0, "require a restart: archive_mode\n").starts_with("healthy"));
     shell.check("redoubt reload", 0, "\"archive_mode\" cannot be changed without restarting");
 }
 

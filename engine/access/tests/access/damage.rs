@@ -41,7 +41,7 @@ fn corruption_in_a_table_is_detected() {
         (Fork::Main, patch(Special, 0, &[0]), "visibility map"),
         (Fork::Main, insert(&[1, 9, 0]), "redirection to offset 9"),
         (Fork::Main, insert(&[7; 5]), "shorter than"),
-        (Fork::Overflow, Op::DeleteItem { slot: 0, shift: false }, "long value is missing"),
+        (Fork::Overflow, Op::DeleteItem { slot: 0, shift: false }, "TOASTed value is missing"),
         (Fork::Overflow, patch(Slot(0), 30, &[99, 0, 0, 0, 1, 0]), "column: Some(2)"),
     ] {
         let (engine, _volume, heap) = table();
@@ -89,7 +89,7 @@ fn first_error_message(mut next: impl FnMut() -> PgResult<bool>) -> String {
 
 #[test]
 fn leaf_traversals_stop_at_a_corrupt_right_link() {
-    for (target, words) in [(Some(2), "form a cycle"), (Some(1), "form a cycle"), (None, "no leaf")] {
+    for (target, words) in [(Some(2), "form a cycle"), (Some(1), "form a cycle"), (None, "not a leaf")] {
         let (engine, _volume) = Engine::in_memory().unwrap();
         let tree = build_two_level_tree(&engine);
         let target = target.unwrap_or(tree.page_stats().unwrap().root.0);
@@ -144,8 +144,8 @@ fn corruption_in_a_btree_is_detected() {
         (LEAF, patch(Special, 0, &[1]), false, false, "not above its left sibling's"),
         (LEAF, patch(Special, 0, &[0]), false, false, "only one of"),
         (LEAF, patch(Special, 4, &[1]), false, false, "its level"),
-        (LEAF, patch(Special, 0, &[6]), true, false, "other children"),
-        (ROOT, Op::DeleteItem { slot: 3, shift: true }, true, false, "other children"),
+        (LEAF, patch(Special, 0, &[6]), true, false, "different children"),
+        (ROOT, Op::DeleteItem { slot: 3, shift: true }, true, false, "different children"),
         (ROOT, patch(Slot(2), 0, &[6]), false, true, "search from the root"),
     ] {
         let (engine, _volume) = Engine::in_memory().unwrap();

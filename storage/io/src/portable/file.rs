@@ -435,7 +435,7 @@ mod tests {
         // All further operations are rejected without reaching the device.
         for result in [core.flush(), core.write(0, &[1; 10]), core.grow(1 << 21)] {
             let error = result.expect_err("dead").to_string();
-            assert!(error.starts_with("/dev/null: dead since a flush failed: "), "{error}");
+            assert!(error.starts_with("/dev/null: unusable since a flush failed: "), "{error}");
         }
     }
 
