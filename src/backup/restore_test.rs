@@ -102,7 +102,7 @@ impl RestoreTester {
         if let Err(Error::Archive(ArchiveError::Damaged { .. } | ArchiveError::Inconsistent(_))) = proof
             && self.archiver.wait_for(ArchiveRequest::Renew).is_ok()
         {
-            proof = proof.context("the archive is unsound, so a full base backup is being made");
+            proof = proof.context("the archive failed verification, so a full base backup is being made");
         }
         let record = Record {
             folder: location::folder_from_file(&self.directory),
@@ -115,7 +115,7 @@ impl RestoreTester {
             error: proof.as_ref().err().map(ToString::to_string),
         };
         if let Err(error) = self.update(|stored| stored.clone_from(&record)) {
-            tracing::warn!(%error, "the next writer will not know of this drill");
+            tracing::warn!(%error, "could not record this drill for the next writer");
         }
         *self.record.lock() = record;
         let RestoreTestReport { at, pages, warnings } = proof
@@ -126,7 +126,7 @@ impl RestoreTester {
 
     fn verify_archive(&self, is_paced: bool) -> Result<RestoreTestReport> {
         let lsn = self.archiver.wait_for(ArchiveRequest::Flush)?;
-        let folder = location::last_folder(&self.directory).ok_or("the archive's location is not noted")?;
+        let folder = location::last_folder(&self.directory).ok_or("the archive's location is not recorded")?;
         let (folder, scratch) = (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH));
         permissions::create(&scratch).context(scratch.display())?;
         let drill = RestoreTest {

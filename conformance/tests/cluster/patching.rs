@@ -91,7 +91,7 @@ impl Certificates {
         }
         watcher.run("UPDATE load SET ending = 'told to end'");
         let errors = String::from_utf8(load.wait_with_output().expect("it ends").stderr).expect("text");
-        assert_eq!(errors.matches("being terminated").count(), 2, "{errors}");
+        assert_eq!(errors.matches("told to end").count(), 2, "{errors}");
         let long = "x".repeat(200_000);
         for (session, _) in &mut sessions {
             assert_eq!(

@@ -224,7 +224,7 @@ impl Campaign {
         wait_for(&words, || {
             output(&mut self.site.redoubt(2, &words)).inspect_err(|said| {
                 let is_injected = has_damage && said.contains("is damaged");
-                assert!(is_injected || !said.contains("is unsound"), "{said}");
+                assert!(is_injected || !said.contains("failed verification"), "{said}");
             })
         });
     }

@@ -35,7 +35,7 @@ pub fn postgres_version(engine: &Engine) -> PgResult<Option<PostgresVersion>> {
     let upgrade = engine.txns().state_blocking(Xid::new(register >> 16))?;
     let major = if matches!(upgrade, XidState::Committed(_)) { after } else { before & !SINCE_FORMAT_5 };
     PostgresVersion::from_major(major.into()).map(Some).ok_or_else(|| {
-        let message = format!("the cluster is of PostgreSQL {major}, which this program does not support");
+        let message = format!("the cluster is at PostgreSQL {major}, which this program does not support");
         PgError::new(code::FEATURE_NOT_SUPPORTED, message)
     })
 }

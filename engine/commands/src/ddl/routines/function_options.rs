@@ -66,7 +66,7 @@ impl<'a> FunctionOptions<'a> {
             Kind::Window => self.is_window = true,
             Kind::Cost(text) => self.cost = Some(parse_positive(text, "COST")?),
             Kind::Rows(text) => self.rows = Some(parse_positive(text, "ROWS")?),
-            Kind::Support(_) => return Err(PgError::unsupported("user-defined SUPPORT functions")),
+            Kind::Support(_) => return Err(PgError::unsupported("a user-defined SUPPORT function")),
             Kind::Set(setting) => self.settings.push(setting),
             Kind::Parallel(word) => {
                 self.parallel = Some(match word.as_str() {
