@@ -42,7 +42,7 @@ pub fn check_spec(spec: &ClusterSpec) -> Result {
             ["superuser", "metadata", "public", "none"].contains(&name) || name.starts_with("pg_");
         refuse_if(is_reserved, format!("roles: the name {name} is reserved"))?;
         let needs_login = name == SUPERUSER || role.password_secret.is_some();
-        refuse_if(needs_login && !role.can_log_in(), format!("roles: {name} needs its login"))?;
+        refuse_if(needs_login && !role.can_log_in(), format!("roles: {name} must be allowed to log in"))?;
     }
     if let Some(zones) = spec.zones.as_ref().filter(|zones| !zones.is_empty()) {
         let needed = spec.zone_letters().len();
@@ -104,14 +104,14 @@ pub fn accept_formats(running: &str, printed: &str, allows_downtime: bool) -> Re
     let new = printed.lines().next().unwrap_or_default();
     let directory =
         |formats: &str| formats.strip_prefix("directory ")?.split(',').next()?.parse::<u32>().ok();
-    refuse_if(directory(new).is_none(), format!("the image does not tell its formats: {new:?}"))?;
+    refuse_if(directory(new).is_none(), format!("the image did not report its formats: {new:?}"))?;
     refuse_if(
         directory(new) < directory(running),
         format!("the image ({new}) is too old for the data ({running})"),
     )?;
     refuse_if(
         !running.is_empty() && running != new && !allows_downtime,
-        format!("the image ({new}) cannot run beside the present one ({running}); set allowDowntime"),
+        format!("the image ({new}) cannot run alongside the current one ({running}); set allowDowntime"),
     )?;
     Ok(new.into())
 }
@@ -171,7 +171,7 @@ mod tests {
             ("accessRules: ['']", "must begin with"),
             ("accessRules: ['hostssl all all all md5']", "needs tlsSecret"),
             ("databases: [{name: d, owner: metadata}]", "reserved"),
-            ("roles: [{name: postgres, login: false}]", "needs its login"),
+            ("roles: [{name: postgres, login: false}]", "allowed to log in"),
             ("zones: [a, b, b]", "3 different"),
             ("zones: [a], copies: 1", ""),
             ("snapshots: {schedule: nightly}", "snapshots.schedule"),
@@ -213,7 +213,7 @@ mod tests {
         expect(accept_formats(nine, ten, false), "set allowDowntime");
         expect(accept_formats(nine, ten, true), "");
         expect(accept_formats(ten, nine, true), "too old");
-        expect(accept_formats("", "", true), "does not tell");
+        expect(accept_formats("", "", true), "did not report");
         assert_eq!(accept_formats(ten, &format!("{ten}\n{nine}"), false).unwrap(), ten);
     }
 

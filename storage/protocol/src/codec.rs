@@ -20,7 +20,7 @@ pub enum DecodeError {
     #[error("{0} bytes are left over")]
     Trailing(usize),
     /// The bytes use a protocol version that this build does not support.
-    #[error("protocol version {0} is not spoken here")]
+    #[error("protocol version {0} is not supported")]
     Version(u8),
     /// The message kind is unknown.
     #[error("unknown message kind {0}")]
@@ -264,7 +264,7 @@ impl<'a> Decoder<'a> {
 
     pub(crate) fn history(&mut self) -> Result<TruncationHistory, DecodeError> {
         let epoch = self.volume_epoch()?;
-        let count = self.count("voided ranges", 24)?;
+        let count = self.count("truncated ranges", 24)?;
         let mut ranges = Vec::with_capacity(count);
         for _ in 0..count {
             ranges.push(TruncatedRange {
