@@ -166,7 +166,11 @@ impl Console {
                 let only_reads = matches!(operation, Operation::Status | Operation::Backups);
                 require(&about, if only_reads { MONITOR } else { OPERATOR })?;
                 if !only_reads {
-                    tracing::info!(role = about["role"].as_str(), ?operation, "operation requested in the console");
+                    tracing::info!(
+                        role = about["role"].as_str(),
+                        ?operation,
+                        "operation requested in the console"
+                    );
                 }
                 return Ok(RequestOutcome::Permitted(operation));
             }

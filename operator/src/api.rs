@@ -307,7 +307,10 @@ pub struct ClusterStatus {
 /// What to keep.
 #[derive(CustomResource, Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "redoubt.dev", version = "v1alpha1", kind = "Snapshot", namespaced, status = "SnapshotStatus")]
-#[kube(category = "redoubt", doc = "A point in time that a Cluster's archive keeps until this object is deleted.")]
+#[kube(
+    category = "redoubt",
+    doc = "A point in time that a Cluster's archive keeps until this object is deleted."
+)]
 #[kube(
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(

@@ -181,7 +181,10 @@ fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
         .slots_of_kind(Kind::Node)
         .find(|seat| seat.claim == Claim::Terminating && seat.pod.is_some());
     if let Some(node) = doomed.filter(|_| kept <= wanted.copies / 2) {
-        let step = Step::Wait(format!("manual action: the deleted claim of {} holds a copy that is needed", node.name));
+        let step = Step::Wait(format!(
+            "manual action: the deleted claim of {} holds a copy that is needed",
+            node.name
+        ));
         return Decision { runs_nodes: true, instance_replicas: observed.instance_replicas, step };
     }
     let runs_nodes = observed.slots_of_kind(Kind::Instance).any(|seat| seat.pod.is_some());
@@ -269,7 +272,10 @@ fn rolling_update_step(wanted: DesiredState, observed: &ObservedState, replicas:
     }
     if let Some(node) = observed.slots_of_kind(Kind::Node).find(|seat| seat.needs_new_pod()) {
         if wanted.copies == 1 && node.claim == Claim::Terminating {
-            return Step::Wait(format!("manual action: the deleted claim of {} holds the only copy", node.name));
+            return Step::Wait(format!(
+                "manual action: the deleted claim of {} holds the only copy",
+                node.name
+            ));
         }
         return Step::Evict(node.name.clone());
     }

@@ -151,7 +151,10 @@ pub(crate) fn drop_snapshot(place: &str, name: &str) -> Result<()> {
 /// Deletes an archive. Returns whether it existed.
 pub(crate) fn destroy(place: &str) -> Result<bool> {
     if Mode::detect(Path::new(place)).is_some() {
-        return Err(format!("\"{place}\" is a cluster's data directory; specify the archive's location instead").into());
+        return Err(format!(
+            "\"{place}\" is a cluster's data directory; specify the archive's location instead"
+        )
+        .into());
     }
     Ok(redoubt_archive::destroy(
         redoubt_archive::Location::parse(place, Path::new(""))?,

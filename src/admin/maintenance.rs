@@ -54,7 +54,9 @@ impl Maintenance {
     pub(super) fn open(dir: &Path, overrides: &[String]) -> Result<Self> {
         let directory = DataDirectory::read(dir)?;
         if directory.member().is_some_and(|machine| machine.is_node) {
-            return Err("a storage node cannot write to the volume; specify the directory of an instance".into());
+            return Err(
+                "a storage node cannot write to the volume; specify the directory of an instance".into()
+            );
         }
         let running = match supervisor_socket::request::<SupervisorInfo>(dir, &Request::Describe) {
             Err(error @ Error::NoResponse(_)) => return Err(error),
@@ -194,9 +196,7 @@ fn wait_for_writer(directory: &Path, pid: Option<u32>) -> Result<()> {
     };
     let outcome = || match AwakeGuard::acquire(directory, None).is_ok_and(has_writer) {
         true => Some(Ok(())),
-        false => {
-            pid.is_some_and(has_ended).then(|| Err("the server did not restart; see its log".into()))
-        }
+        false => pid.is_some_and(has_ended).then(|| Err("the server did not restart; see its log".into())),
     };
     // A supervisor may stay alive while its instance keeps failing, so its CPU time counts as progress only until it
     // has a router.

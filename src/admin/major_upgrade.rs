@@ -106,11 +106,14 @@ fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
 fn copy_catalogs_offline(cluster: &Maintenance) -> Result<CatalogCopy> {
     let dir = cluster.directory.path();
     if cluster.running.is_some() || cluster.directory.member().is_some() {
-        return Err(Error::Unavailable("no writer is running in this directory; run the check in the writer's directory".into()));
+        return Err(Error::Unavailable(
+            "no writer is running in this directory; run the check in the writer's directory".into(),
+        ));
     }
     if directory::is_of_older_format(dir) {
         return Err(
-            "reading this directory would convert it to the current format; start the server once first".into()
+            "reading this directory would convert it to the current format; start the server once first"
+                .into(),
         );
     }
     offline::with_volume(&cluster.directory, None, &cluster.settings, |volume| {
@@ -151,9 +154,10 @@ fn try_upgrade(
 ) -> Result<Outcome> {
     let from = PostgresVersion::current();
     let blockers = if from > to {
-        return Err(
-            format!("the cluster is at PostgreSQL {from}; only a backtrack or a restore can downgrade it").into()
-        );
+        return Err(format!(
+            "the cluster is at PostgreSQL {from}; only a backtrack or a restore can downgrade it"
+        )
+        .into());
     } else if from == to {
         Vec::new()
     } else if prepared.is_empty() {

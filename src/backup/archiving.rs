@@ -275,9 +275,9 @@ pub(crate) fn current_status() -> Option<ArchiverStatus> {
         archived_lsn: PgLsn(status.archived.lsn).to_string(),
         lag_ms: Time::now().since(status.archived.time).as_millis() as u64,
         failures: status.failed_count,
-        error: status
-            .error
-            .or(status.maintenance_error.map(|error| format!("the log is archived, but archive maintenance failed: {error}"))),
+        error: status.error.or(status
+            .maintenance_error
+            .map(|error| format!("the log is archived, but archive maintenance failed: {error}"))),
     })
 }
 

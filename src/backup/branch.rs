@@ -68,7 +68,9 @@ pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
                 );
             }
             for name in instance.subscription_names()? {
-                tracing::warn!("subscription \"{name}\" is suspended; the server's log will explain how to resume it");
+                tracing::warn!(
+                    "subscription \"{name}\" is suspended; the server's log will explain how to resume it"
+                );
             }
         }
         wait_for_all_records(volume)

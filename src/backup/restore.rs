@@ -205,7 +205,10 @@ pub(crate) fn create_atomically<T>(
         });
     let downloads = dir.join(DOWNLOADS_DIR);
     if report.as_ref().is_err_and(|error| error.class() == ErrorClass::Unavailable) && downloads.exists() {
-        tracing::info!("the data fetched so far is kept in \"{}\"; repeat the command to resume", dir.display());
+        tracing::info!(
+            "the data fetched so far is kept in \"{}\"; repeat the command to resume",
+            dir.display()
+        );
     } else {
         let _absent = fs::remove_dir_all(downloads);
     }

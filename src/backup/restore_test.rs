@@ -126,7 +126,8 @@ impl RestoreTester {
 
     fn verify_archive(&self, is_paced: bool) -> Result<RestoreTestReport> {
         let lsn = self.archiver.wait_for(ArchiveRequest::Flush)?;
-        let folder = location::last_folder(&self.directory).ok_or("the archive's location is not recorded")?;
+        let folder =
+            location::last_folder(&self.directory).ok_or("the archive's location is not recorded")?;
         let (folder, scratch) = (Location::parse(&folder, &self.directory)?, self.directory.join(SCRATCH));
         permissions::create(&scratch).context(scratch.display())?;
         let drill = RestoreTest {

@@ -131,7 +131,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             let ArchivePoint { time, lsn } = &drilled.proven;
             let mut text =
                 format!("proven at {time} (LSN {lsn}): {} pages equal the volume's\n", drilled.pages);
-            text.extend(drilled.warnings.iter().map(|warning| format!("for earlier points in time, {warning}\n")));
+            text.extend(
+                drilled.warnings.iter().map(|warning| format!("for earlier points in time, {warning}\n")),
+            );
             output::json_or_text(json, &drilled, &text)
         }
         Arguments::Destroy { place } => output::line(if backups::destroy(&place)? {

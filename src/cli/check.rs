@@ -102,7 +102,9 @@ fn report_text(Report { checked, damaged, unchecked, skipped, unused }: &Report)
             text += &match &finding.repair {
                 Some(repair) => format!("\n{repair}\n\n"),
                 None if finding.kind == COPIES_KIND => "\nRepair them first, and check again.\n\n".into(),
-                None if verdict == "DAMAGED" => "\nThis cannot be repaired with SQL. Restore a backup.\n\n".into(),
+                None if verdict == "DAMAGED" => {
+                    "\nThis cannot be repaired with SQL. Restore a backup.\n\n".into()
+                }
                 None => "\n".into(),
             };
         }

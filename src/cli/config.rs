@@ -41,8 +41,11 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
             Topology::detect(&directory)?;
             let differences = SharedConfig::for_directory(&directory)?.differences_from_store()?;
             let lines: String = differences.iter().map(|difference| difference.to_string() + "\n").collect();
-            let text =
-                if lines.is_empty() { "this directory's configuration matches the cluster's\n" } else { &lines };
+            let text = if lines.is_empty() {
+                "this directory's configuration matches the cluster's\n"
+            } else {
+                &lines
+            };
             output::json_or_text(json, &serde_json::json!({ "differences": differences }), text)
         }
         Arguments::Replace { directory } => {

@@ -53,8 +53,11 @@ pub(super) fn add(mut error: clap::Error, root: &Command, words: &[OsString]) ->
             error.remove(ContextKind::SuggestedSubcommand);
             suggest_command(root, &typed, &wrong)
         }
-        ErrorKind::UnknownArgument if !wrong.starts_with('-') => suggest_ctl_prefix(root, &typed)
-            .or_else(|| std::path::Path::new(&wrong).is_dir().then(|| "specify the directory with -D".into())),
+        ErrorKind::UnknownArgument if !wrong.starts_with('-') => {
+            suggest_ctl_prefix(root, &typed).or_else(|| {
+                std::path::Path::new(&wrong).is_dir().then(|| "specify the directory with -D".into())
+            })
+        }
         ErrorKind::UnknownArgument if typed == ["start"] => look_up(START_OPTIONS, &wrong).map(String::from),
         ErrorKind::UnknownArgument if typed.is_empty() && words.len() > 1 => {
             Some("the command comes first, as in 'redoubt start -D DIR'".into())

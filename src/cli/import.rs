@@ -84,7 +84,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
     } else if arguments.abort {
         output::line(match import::abort(&options)? {
             AbortedOperation::Import => "The import was aborted. The target's copy may be incomplete.",
-            AbortedOperation::ReverseReplication => "Reverse replication is stopped, and its slot is removed.",
+            AbortedOperation::ReverseReplication => {
+                "Reverse replication is stopped, and its slot is removed."
+            }
         })
     } else if arguments.go_back {
         output::line(import::switch_back(&options)?)?;
@@ -106,7 +108,9 @@ pub(super) fn run(arguments: Arguments) -> Result<()> {
 fn with_overrides(info: &ConnectionInfo, key_words: Option<String>) -> Result<ConnectionInfo> {
     let overrides = connection::parse(&key_words.unwrap_or_default())?;
     if overrides.get("password").is_some() {
-        return Err("a password is not allowed here; the password of the command's own connection is used".into());
+        return Err(
+            "a password is not allowed here; the password of the command's own connection is used".into()
+        );
     }
     connection::parse(&format!("{} {}", info.to_text(), overrides.to_text()))
 }

@@ -50,7 +50,8 @@ fn describe(report: &Report) -> String {
         );
         lines.extend((*missing_pages > 0).then(|| format!("group {pg}: {missing_pages} pages are missing")));
         lines.extend(
-            (*newer_pages > 0).then(|| format!("group {pg}: {newer_pages} pages are from a later point in time")),
+            (*newer_pages > 0)
+                .then(|| format!("group {pg}: {newer_pages} pages are from a later point in time")),
         );
     }
     lines.push(match report.consistent {

@@ -77,9 +77,11 @@ impl Address {
         }
         for custom in &start.endpoint {
             if (port..=last).contains(&custom.port) {
-                return Err(
-                    format!("{} address: ports {port} to {last} are reserved for the cluster", custom.name).into()
-                );
+                return Err(format!(
+                    "{} address: ports {port} to {last} are reserved for the cluster",
+                    custom.name
+                )
+                .into());
             }
             addresses.push(Self::bind(
                 &custom.name,

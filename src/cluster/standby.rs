@@ -95,10 +95,10 @@ fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     };
     match fs::read_to_string(dir.join(VOLUME_FILE)) {
         Ok(known) if known == folder => Ok(()),
-        Ok(known) => {
-            Err(format!("{PRIMARY_FILE} names {folder}, which is on another branch, not {known}; recreate this standby")
-                .into())
-        }
+        Ok(known) => Err(format!(
+            "{PRIMARY_FILE} names {folder}, which is on another branch, not {known}; recreate this standby"
+        )
+        .into()),
         Err(_) => Ok(directory::write_durably(&dir.join(VOLUME_FILE), folder)?),
     }
 }

@@ -47,10 +47,7 @@ impl WriterServices {
             instance.drop_orphaned_temporary_objects()
         };
         if let Err(error) = swept {
-            tracing::warn!(
-                error = error.message(),
-                "could not drop temporary tables left by a crash"
-            );
+            tracing::warn!(error = error.message(), "could not drop temporary tables left by a crash");
         }
         // Snapshots see a commit only once it is durable, and each step must see the previous one.
         volume.wait_durable_blocking(engine.txns().last_commit())?;

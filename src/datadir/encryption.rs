@@ -76,7 +76,9 @@ pub(crate) fn cipher_of(dir: &Path) -> Result<Option<Cipher>> {
 pub(crate) fn reload() {
     match redoubt_crypto::is_enabled().then(MasterKeys::reload) {
         Some(Ok(keys)) => tracing::info!(current = %keys.current(), "reloaded the master keys"),
-        Some(Err(error)) => tracing::error!(%error, "could not reload the master keys; keeping the current ones"),
+        Some(Err(error)) => {
+            tracing::error!(%error, "could not reload the master keys; keeping the current ones")
+        }
         None => {}
     }
 }

@@ -118,10 +118,10 @@ pub(crate) fn admit_member(store: &dyn MetadataStore) -> Result<()> {
         Some(key) if key == own => Ok(()),
         Some(OFF) => Err(Error::UnexpectedMasterKey),
         Some(key) => Err(Error::WrongMasterKey(key.into())),
-        None => {
-            Err(MetadataError::Failed("it will not have the configuration until an existing member starts".into())
-                .into())
-        }
+        None => Err(MetadataError::Failed(
+            "it will not have the configuration until an existing member starts".into(),
+        )
+        .into()),
     }
 }
 

@@ -86,7 +86,9 @@ impl Import<'_> {
         self.set_enabled(false)?;
         self.verify(schema, &Vec::from_iter(tables)).inspect_err(|_| {
             if let Err(error) = self.target.run("ROLLBACK").and_then(|()| self.set_enabled(true)) {
-                tracing::warn!("the target will not follow the source until the command is run again: {error}");
+                tracing::warn!(
+                    "the target will not follow the source until the command is run again: {error}"
+                );
             }
         })
     }

@@ -24,10 +24,8 @@ pub(super) fn notes(source: &mut Connection) -> Result<Vec<String>> {
     if roles.is_empty() {
         return Ok(Vec::new());
     }
-    let mut notes = vec![format!(
-        "the source is Amazon RDS; skipping the service's own roles: {}",
-        roles.join(", ")
-    )];
+    let mut notes =
+        vec![format!("the source is Amazon RDS; skipping the service's own roles: {}", roles.join(", "))];
     notes.extend(source.column(
         "SELECT format('ROLE %s has rds_iam; on the target that means a token of `redoubt ctl token`', pg_get_userbyid(member))
          FROM pg_auth_members WHERE roleid = to_regrole('rds_iam') GROUP BY 1 ORDER BY 1",

@@ -46,8 +46,9 @@ pub(crate) fn switch_back(options: &Options) -> Result<VerificationSummary> {
     let reversed = options.reversed();
     let mut back = Import::for_reverse_direction(&reversed)?;
     super::jobs::lock_out_other_runs(&mut back.source)?;
-    let mut excluded =
-        back.recorded_exclusions()?.ok_or("there is no reverse replication from this target to this source")?;
+    let mut excluded = back
+        .recorded_exclusions()?
+        .ok_or("there is no reverse replication from this target to this source")?;
     excluded.extend(options.exclude.iter().cloned());
     let schema = back.read_cluster_schema(&excluded)?;
     let missing = back.missing_relations(&schema)?;

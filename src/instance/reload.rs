@@ -102,7 +102,9 @@ impl Reloader {
         let mut done = self.last_applied.lock();
         match self.shared.synchronise(scope) {
             Ok(mark) => *done = mark,
-            Err(error) => tracing::error!(%error, "could not share the configuration with the other instances"),
+            Err(error) => {
+                tracing::error!(%error, "could not share the configuration with the other instances")
+            }
         }
         let differences = self.shared.differences().unwrap_or_default();
         differences.iter().for_each(|difference| tracing::warn!("{difference}; see redoubt ctl config"));

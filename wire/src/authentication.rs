@@ -280,7 +280,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut salt = [0; 4];
-    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
+    getrandom::fill(&mut salt)
+        .map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
     send_auth_request(stream, MD5_PASSWORD, &salt).await?;
     let said = read_response(stream, input).await?;
     let expected = scram::md5(hash, &salt) + "\0";

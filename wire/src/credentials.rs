@@ -229,7 +229,8 @@ impl AuthRules {
             }
             AuthProof::EarlierLogin(_) => {
                 return Err(authorization_error(
-                    "pg_hba.conf now requires a different authentication method from the one used at login".into(),
+                    "pg_hba.conf now requires a different authentication method from the one used at login"
+                        .into(),
                 ));
             }
             _ => *method,

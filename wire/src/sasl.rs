@@ -235,7 +235,8 @@ fn constant_time_eq(left: &[u8; KEY_BYTES], right: &[u8; KEY_BYTES]) -> bool {
 /// Returns a random nonce in base64, which is printable and contains no comma.
 fn server_nonce() -> PgResult<String> {
     let mut bytes = [0; NONCE_BYTES];
-    getrandom::fill(&mut bytes).map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
     Ok(to_base64(&bytes))
 }
 

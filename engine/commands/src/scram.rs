@@ -97,7 +97,8 @@ pub fn stored_password(password: &str, md5_for: Option<&str>, iterations: u32) -
         return Ok(md5(password, role.as_bytes()));
     }
     let mut salt = vec![0; SALT_BYTES];
-    getrandom::fill(&mut salt).map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
+    getrandom::fill(&mut salt)
+        .map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
     Ok(Verifier::from_password(&saslprep(password), salt, iterations).to_string())
 }
 

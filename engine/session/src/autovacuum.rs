@@ -179,11 +179,7 @@ fn run_launcher_round(instance: &Arc<Instance>) -> PgResult<()> {
     let tables = if sweeps || has_other_settings { shared.counters.tables() } else { touched };
     for tables in tables.chunk_by(|a, b| a.0 == b.0) {
         if let Err(error) = examine_database(instance, tables) {
-            tracing::warn!(
-                database = tables[0].0,
-                error = error.message(),
-                "autovacuum skipped a database"
-            );
+            tracing::warn!(database = tables[0].0, error = error.message(), "autovacuum skipped a database");
             tables.iter().for_each(|key| shared.counters.touch(*key));
         }
     }

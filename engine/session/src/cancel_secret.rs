@@ -46,6 +46,7 @@ impl CancelSecret {
 
 fn random<const N: usize>() -> PgResult<[u8; N]> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| PgError::internal(format!("could not generate random numbers: {error}")))?;
     Ok(bytes)
 }

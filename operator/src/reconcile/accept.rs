@@ -136,8 +136,10 @@ impl ReconcilePass<'_> {
         let zones = BTreeSet::from_iter(
             machines.iter().filter_map(|machine| machine.labels().get(TOPOLOGY_ZONE).cloned()),
         );
-        let reason =
-            format!("the machines are in {} zones, not three; set zones: [] to run without zones", zones.len());
+        let reason = format!(
+            "the machines are in {} zones, not three; set zones: [] to run without zones",
+            zones.len()
+        );
         refuse_if(zones.len() < 3, reason).map(|()| zones.into_iter().take(3).collect())
     }
 

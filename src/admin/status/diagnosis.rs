@@ -196,7 +196,8 @@ impl Findings {
             let expected = self.expected_instances(status);
             if status.router_hangs {
                 let verdict = if writer.is_some() { Verdict::Degraded } else { Verdict::Unavailable };
-                let problem = "the router in redoubt start does not answer, so clients cannot connect to its ports";
+                let problem =
+                    "the router in redoubt start does not answer, so clients cannot connect to its ports";
                 self.add(verdict, problem, HANG_REMEDY);
             }
             match (writer, &status.standby) {
@@ -234,8 +235,10 @@ impl Findings {
         if dropped.is_empty() {
             return;
         }
-        let problem =
-            format!("the last start omitted options that an earlier start had: {}", last_start::join(dropped));
+        let problem = format!(
+            "the last start omitted options that an earlier start had: {}",
+            last_start::join(dropped)
+        );
         let whole = start_command(&self.dir, &self.topology, &[&options[..], &dropped[..]].concat());
         let forget = command("ctl forget-options", &self.dir);
         let remedy = format!("if that was intended, run {forget}. Otherwise restart with: {whole}");
@@ -338,7 +341,10 @@ impl Findings {
         if let Some(error) = &writer.origin_error {
             self.add_degraded(
                 format!("the volume still depends on its origin: {error}"),
-                format!("fix that error; the volume stops depending on its origin after {}", command("ctl detach", &self.dir)),
+                format!(
+                    "fix that error; the volume stops depending on its origin after {}",
+                    command("ctl detach", &self.dir)
+                ),
             );
         }
         match writer.tolerates {
@@ -400,7 +406,10 @@ impl Findings {
                 _ => "if this persists, check the disk, and see the server's log".into(),
             };
             self.add_degraded(
-                format!("node {id} does not accept writes: {}", failure.as_deref().unwrap_or("not connected")),
+                format!(
+                    "node {id} does not accept writes: {}",
+                    failure.as_deref().unwrap_or("not connected")
+                ),
                 remedy,
             );
         }
@@ -527,7 +536,10 @@ impl Findings {
         for difference in
             SharedConfig::for_directory(&self.dir).and_then(|shared| shared.differences()).unwrap_or_default()
         {
-            self.add_degraded(difference, "reload to apply a local edit to the whole cluster; otherwise see redoubt ctl config --help");
+            self.add_degraded(
+                difference,
+                "reload to apply a local edit to the whole cluster; otherwise see redoubt ctl config --help",
+            );
         }
     }
 }

@@ -141,7 +141,8 @@ pub(crate) fn update_volume_record(
 
 /// Reads the volume record and its revision.
 pub(crate) fn read_volume(metadata: &dyn MetadataStore) -> Result<(VolumeRecord, u64), VolumeError> {
-    Ok(find_volume(metadata)?.ok_or_else(|| MetadataError::Damaged("the volume's metadata record is missing".into()))?)
+    Ok(find_volume(metadata)?
+        .ok_or_else(|| MetadataError::Damaged("the volume's metadata record is missing".into()))?)
 }
 
 pub(crate) fn find_volume(

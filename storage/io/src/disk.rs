@@ -145,10 +145,7 @@ impl DiskStorage {
 }
 
 fn wrong_executor_error() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidInput,
-        "an io_uring file can be opened only inside `Storage::drive`",
-    )
+    io::Error::new(io::ErrorKind::InvalidInput, "an io_uring file can be opened only inside `Storage::drive`")
 }
 
 impl Storage for DiskStorage {

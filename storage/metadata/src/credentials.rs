@@ -77,7 +77,11 @@ impl EtcdCredentials {
                 })?;
                 Some(ClientCert::new_with_certs(&chain, key))
             }
-            _ => return Err(SetupError::Options("REDOUBT_ETCD_CERT and REDOUBT_ETCD_KEY must be set together")),
+            _ => {
+                return Err(SetupError::Options(
+                    "REDOUBT_ETCD_CERT and REDOUBT_ETCD_KEY must be set together",
+                ));
+            }
         };
         Ok(config.root_certs(RootCerts::new_with_certs(&authorities)).client_cert(own).build())
     }

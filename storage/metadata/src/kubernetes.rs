@@ -219,7 +219,9 @@ impl MetadataStore for Kubernetes {
             secret["data"][RECORDS_FIELD] = BASE64_STANDARD.encode(bytes).into();
             let failure = match self.call(Method::PUT, "", &secret.to_string(), REQUEST_TIMEOUT) {
                 Ok(_) => return Ok(revision),
-                Err(MetadataError::Conflict) => format!("could not write {key} because of repeated concurrent writes"),
+                Err(MetadataError::Conflict) => {
+                    format!("could not write {key} because of repeated concurrent writes")
+                }
                 Err(MetadataError::Failed(reason)) => {
                     in_doubt.get_or_insert(revision);
                     reason

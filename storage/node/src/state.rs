@@ -131,8 +131,9 @@ impl NodeState {
         while !items.is_empty() {
             let (header, rest) =
                 items.split_at_checked(ITEM_HEADER_BYTES).ok_or(StateError("an item is truncated"))?;
-            let (item, rest) =
-                rest.split_at_checked(u32_at(header, 1) as usize).ok_or(StateError("an item is truncated"))?;
+            let (item, rest) = rest
+                .split_at_checked(u32_at(header, 1) as usize)
+                .ok_or(StateError("an item is truncated"))?;
             match header[0] {
                 HISTORY_TAG => self.apply_history(item)?,
                 SEGMENT_TAG => self.apply_segment(item)?,

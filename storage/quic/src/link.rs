@@ -270,9 +270,9 @@ impl Link {
             Ok(is_left) if messages[first..].iter().all(is_allowed) => stream.may_have_bytes = is_left,
             failed => {
                 messages.truncate(first);
-                self.close(
-                    failed.err().unwrap_or(LinkError::ProtocolViolation("this member is not allowed to send that message")),
-                );
+                self.close(failed.err().unwrap_or(LinkError::ProtocolViolation(
+                    "this member is not allowed to send that message",
+                )));
             }
         }
     }

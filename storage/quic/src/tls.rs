@@ -170,7 +170,10 @@ impl Identity {
                 return Ok(identity);
             }
             Err(error) => {
-                format!("the certificates of {name} in \"{}\" are missing or damaged: {error}", directory.display())
+                format!(
+                    "the certificates of {name} in \"{}\" are missing or damaged: {error}",
+                    directory.display()
+                )
             }
         };
         let identity = Self::parse(&copy, name).map_err(|_| QuicError::Certificates(error))?;

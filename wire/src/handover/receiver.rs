@@ -106,9 +106,15 @@ impl HandoverReceiver {
         };
         let Some(manifest) = manifest.filter(|manifest| is_in_time(manifest)) else {
             return if holds_locks {
-                Err(PgError::new(code::LOCK_NOT_AVAILABLE, "its advisory locks were released before it reached this instance"))
+                Err(PgError::new(
+                    code::LOCK_NOT_AVAILABLE,
+                    "its advisory locks were released before it reached this instance",
+                ))
             } else if listens {
-                Err(PgError::new(code::ADMIN_SHUTDOWN, "its notifications were discarded before it reached this instance"))
+                Err(PgError::new(
+                    code::ADMIN_SHUTDOWN,
+                    "its notifications were discarded before it reached this instance",
+                ))
             } else {
                 session
             };

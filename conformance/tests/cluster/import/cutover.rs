@@ -238,7 +238,10 @@ fn reverse_replication_handles_tables_without_keys() {
     );
     servers.succeeds(&with(&[]), &[]);
     old.run("ALTER DATABASE postgres SET default_transaction_read_only = on");
-    servers.succeeds(&with(&["--cutover", "--way-back"]), &["In reverse replication, public.whole is not replicated"]);
+    servers.succeeds(
+        &with(&["--cutover", "--way-back"]),
+        &["In reverse replication, public.whole is not replicated"],
+    );
     new.run(
         "SET search_path = public, lib; UPDATE g SET a = 2 WHERE a = 1; UPDATE event SET n = 2; UPDATE whole SET n = 2;
          INSERT INTO dated VALUES (now()); INSERT INTO audited VALUES (1); SELECT lo_from_bytea(90001, 'new')",

@@ -17,7 +17,9 @@ const PG_STAT_SCAN_TABLES: Oid = 3377;
 pub fn locked_rows(scope: &StatementScope<'_>, oid: Oid) -> PgResult<Vec<Vec<Datum>>> {
     let (tx, user) = (scope.tx, scope.session_info().user_oid());
     if tx.settings.bool(Parameter::InHotStandby) {
-        return Err(PgError::unsupported("pgrowlocks on a reader").hint("Row locks are visible only on the writer."));
+        return Err(
+            PgError::unsupported("pgrowlocks on a reader").hint("Row locks are visible only on the writer.")
+        );
     }
     with_target(tx, oid, |target| {
         let (catalog, name) = (target.scope.catalog(), &target.relation.name);

@@ -110,7 +110,9 @@ impl Recovery {
             }
         };
         let spawned = std::thread::Builder::new().name("redoubt-opening".into()).spawn(finish);
-        spawned.map_err(|error| OpenError::Unavailable(format!("could not start the recovery thread: {error}")))?;
+        spawned.map_err(|error| {
+            OpenError::Unavailable(format!("could not start the recovery thread: {error}"))
+        })?;
         let _has_locked = told.recv();
         Ok(())
     }

@@ -146,7 +146,11 @@ impl Binder<'_> {
         match result {
             Err(error) if is_definition_error(&error) => {
                 let object = self.ddl.describe(holder)?;
-                tracing::warn!(object, error = error.message(), "could not analyze a definition; keeping it as SQL text");
+                tracing::warn!(
+                    object,
+                    error = error.message(),
+                    "could not analyze a definition; keeping it as SQL text"
+                );
                 self.is_complete.set(false);
                 Ok(())
             }

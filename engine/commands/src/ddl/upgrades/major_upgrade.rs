@@ -302,7 +302,10 @@ impl DefinitionSummary {
         Ok(if let Some(function) = self.references.iter().find(is_reordered) {
             Some(format!("the result columns of {} change", describe(function)?))
         } else if let Some(other) = now.references.symmetric_difference(&self.references).find(is_users) {
-            Some(format!("its SQL does not distinguish {} from another object of the same name", describe(other)?))
+            Some(format!(
+                "its SQL does not distinguish {} from another object of the same name",
+                describe(other)?
+            ))
         } else if let Some((relation, column)) = self.columns.difference(&now.columns).next() {
             Some(format!(
                 "it would no longer read column {column} of {}",
