@@ -89,7 +89,7 @@ impl Overview {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Recipient {
     Archiver,
-    /// The writer or a standby, for `ctl check`.
+    /// The server that runs `ctl check`: the writer or a standby.
     Checker,
     /// The supervisor (`redoubt start`) of the given instance, or of the writer for `None`.
     Owner(Option<u16>),
@@ -172,13 +172,14 @@ fn failover_via_local_router(directory: &Path, to: Option<u16>) -> Result<Member
     }
 }
 
-/// Connects to a socket in the data directory on an instance's machine (the writer's for `None`). If that is another
-/// machine and it has no such socket, the stream ends at once.
+/// Connects to the named socket in the data directory of an instance (of the writer for `None`), on whichever machine
+/// it runs. If that is another machine and the socket does not exist there, the returned stream is at end of file.
 pub(crate) fn dial(directory: &Path, instance: Option<u16>, socket: &str) -> io::Result<UnixStream> {
     dial_other_machine(directory, instance, socket)?.map_or_else(|| requests::connect(directory, socket), Ok)
 }
 
-/// Connects to the socket through the router. Returns `None` if the socket is on this machine.
+/// Connects through the router to the named socket on another instance's machine. Returns `None` if the instance is on
+/// this machine.
 fn dial_other_machine(
     directory: &Path,
     instance: Option<u16>,
@@ -201,7 +202,7 @@ fn dial_other_machine(
     }
 }
 
-/// Makes an instance begin a restart. Its sessions wait for it to come back.
+/// Makes an instance begin a restart. Its client sessions are kept waiting until it is running again.
 pub(crate) fn restart_instance(directory: &Path, id: u16) -> Result<()> {
     Command::Restart { id }.run(directory)
 }

@@ -13,8 +13,8 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 /// Why a command or a member has failed. Cases that callers must distinguish have their own variants.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// An option, a file or the state of the cluster does not allow the request. The reason is meant for a person, not
-    /// for code.
+    /// The request is not allowed by an option, a file or the state of the cluster. The string is a message for the
+    /// user, and code should not match on it.
     #[error("{0}")]
     Rejected(String),
     /// The process that would handle the request is not running or is unreachable. A later attempt may succeed.
@@ -58,7 +58,8 @@ pub(crate) enum Error {
     /// A standby may be missing commits of its primary, for the wrapped reason.
     #[error("{0}; --allow-data-loss promotes with the log received so far")]
     MayLoseData(Box<Error>),
-    /// The volume has pages from two points in time. It was last consistent at `origin`.
+    /// A backtrack was interrupted, so the volume has pages from two points in time. `origin` is the LSN at which it
+    /// was last consistent.
     #[error("the backtrack is unfinished; run it again, or undo it with --lsn {}: {source}", PgLsn(*origin))]
     BacktrackUnfinished { origin: Lsn, source: Box<Error> },
     #[error("archive \"{0}\" is damaged")]
@@ -201,7 +202,7 @@ impl From<Error> for RemoteError {
     }
 }
 
-/// Parsers report their errors as strings.
+/// Converts a string into an error, because parsers report their errors as strings.
 impl From<String> for Error {
     fn from(reason: String) -> Self {
         Self::Rejected(reason)

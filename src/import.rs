@@ -46,7 +46,7 @@ pub(crate) struct Options {
     /// The connection with which the source reaches the target, for reverse replication.
     pub reverse_connection: ConnectionInfo,
     pub with_reverse_replication: bool,
-    /// Whether the servers' roles are swapped, so that `source` is the cluster.
+    /// Whether the source and target are swapped for reverse replication, so that `source` is the Redoubt cluster.
     pub is_reversed: bool,
     pub recopy: bool,
     pub jobs: usize,
@@ -70,7 +70,7 @@ impl Options {
         }
     }
 
-    /// Returns the names by which the user knows `source` and `target`.
+    /// Returns the names that messages use for `source` and `target`.
     fn side_names(&self) -> [&'static str; 2] {
         if self.is_reversed { ["target", "source"] } else { ["source", "target"] }
     }
@@ -90,7 +90,7 @@ struct Import<'a> {
     journal: Journal,
     /// The source database's settings.
     settings: Settings,
-    /// The source database's settings, as applied on the target.
+    /// The source database's settings, limited to those that the target accepts.
     environment: Environment,
 }
 

@@ -1,7 +1,7 @@
 //! The `redoubt` binary. Only this file embeds the commit hash, so a new commit recompiles nothing else.
 
-/// jemalloc is used because pages and responses are allocated by one thread and freed by another. The C library's
-/// allocator retained 400 MiB where jemalloc needs 170.
+/// The global allocator. jemalloc is used because pages and responses are allocated by one thread and freed by another.
+/// With that pattern, the C library's allocator retained 400 MiB where jemalloc needs 170 MiB.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

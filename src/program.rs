@@ -48,10 +48,11 @@ pub(crate) fn mapping_limits() -> [Option<u64>; 2] {
     [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current)
 }
 
-/// Keeps statements within the [`mapping_limits`], if there are any.
+/// Makes statements respect `ulimit -d` and `ulimit -v`, if either is set.
 ///
-/// jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads. Both read their options
-/// before `main`, so the process re-executes itself once to change them.
+/// By default jemalloc keeps freed memory mapped, and the C library maps 64 MB for each of many threads, all of which
+/// counts against those limits. Both read their options before `main`, so the process re-executes itself once to change
+/// them.
 pub(crate) fn apply_mapping_limits() {
     const OPTIONS: &str = "_RJEM_MALLOC_CONF";
     const UNMAP: &str = "retain:false";
@@ -73,8 +74,8 @@ pub(crate) fn is_restarted() -> bool {
     std::env::var_os(RESTARTED_VARIABLE).is_some()
 }
 
-/// Returns the run ID: a random number that distinguishes this execution of the program from others in the same
-/// process.
+/// Returns the run ID: a random number that identifies this execution of the program. Unlike the PID, it changes when
+/// the process re-executes itself.
 pub(crate) fn run_id() -> u64 {
     static RUN: OnceLock<u64> = OnceLock::new();
     *RUN.get_or_init(|| RandomState::new().hash_one(()))

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// For tests: the environment variable that names a directory in which [`step`] records steps and checks whether to
-/// wait.
+/// The environment variable with which tests name a directory in which [`mark_step`] records each step and checks
+/// whether to pause.
 const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
 
 /// Creates a progress display with a label. The result is called with the amount done and the total, and the display
@@ -30,11 +30,12 @@ pub(crate) fn show<T>(label: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -
     }
 }
 
-/// Marks a named intermediate state of a multi-step operation. From each such state the operation can be finished or
-/// undone, even after a kill or on a full disk; `conformance/tests/faults/steps.rs` tests them all.
+/// Marks a named intermediate state of a multi-step operation, so that tests can interrupt it there. From each such
+/// state the operation can be finished or undone, even after a kill or on a full disk;
+/// `conformance/tests/faults/steps.rs` tests them all.
 ///
-/// In a test's directory, the name is appended to the file `passed`. If a file with the step's name exists, it is
-/// renamed to `waiting`, and this thread waits until it is removed.
+/// If a test has named a steps directory, the step's name is appended to the file `passed` in it. If a file with the
+/// step's name exists there, it is renamed to `waiting`, and this thread waits until it is removed.
 pub(crate) fn step(name: &str) {
     let Some(dir) = std::env::var_os(STEPS_VARIABLE).map(PathBuf::from) else { return };
     let (passed, waiting) =

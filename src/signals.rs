@@ -17,8 +17,8 @@ use tokio::sync::{Notify, oneshot};
 
 static STOP: Notify = Notify::const_new();
 static REPLACED_INPUT: OnceLock<OwnedFd> = OnceLock::new();
-/// Whether SIGINT or SIGTERM has been received. Once they have had a listener, they no longer terminate the process by
-/// default.
+/// Whether SIGINT or SIGTERM has been received. The flag is needed because, once a handler has been installed for them,
+/// these signals no longer terminate the process.
 static IS_SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_signalled = Arc::default();
     for number in [SIGINT, SIGTERM] {
@@ -33,7 +33,8 @@ static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     flag::register(SIGHUP, Arc::clone(&is_due)).expect("this signal can be caught");
     is_due
 });
-/// While this is set, SIGINT and SIGTERM terminate the process at once, with exit code 0.
+/// Whether the process is still starting. While it is, SIGINT and SIGTERM terminate the process at once, with exit
+/// code 0.
 static IS_STARTING: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| {
     let is_starting = Arc::new(AtomicBool::new(true));
     for number in [SIGINT, SIGTERM] {
@@ -59,7 +60,8 @@ impl Drop for SighupBlockGuard {
     }
 }
 
-/// Unblocks SIGHUP. From now on it makes a member reload, and terminates any other command.
+/// Unblocks SIGHUP. From then on, the signal makes a cluster member reload its configuration, and terminates any other
+/// command.
 pub(crate) fn unblock_sighup(blocked: SighupBlockGuard, is_member: bool) {
     if is_member {
         LazyLock::force(&IS_RELOAD_DUE);
@@ -67,7 +69,8 @@ pub(crate) fn unblock_sighup(blocked: SighupBlockGuard, is_member: bool) {
     drop(blocked);
 }
 
-/// Called before a re-exec: leaves a pending reload, or one requested in the meantime, to the new program.
+/// Makes sure that a pending reload request, or one that arrives during the re-exec, is handled by the new program.
+/// Call it before re-executing the process.
 pub(crate) fn preserve_reload_across_exec() -> SighupBlockGuard {
     let blocked = SighupBlockGuard::new();
     if take_reload_request() {
@@ -114,8 +117,8 @@ pub(crate) fn allow_stop_while_starting() {
     LazyLock::force(&IS_STARTING);
 }
 
-/// The environment variable with the PID of a process that was signalled to stop before it re-executed itself. Its
-/// children inherit the variable, and the PID shows that it does not apply to them.
+/// The environment variable through which a re-executed process learns that it was signalled to stop before the `exec`.
+/// It contains the PID, so that child processes, which inherit the variable, can tell that it does not apply to them.
 const STOPPING_PID_VARIABLE: &str = "REDOUBT_STOPPING_PID";
 
 /// Forwards a received SIGINT or SIGTERM across a re-exec, so that the new program takes over this one's state and then
@@ -130,7 +133,7 @@ pub(crate) fn preserve_stop_across_exec(next_run: &mut Command) -> std::io::Resu
     Ok(())
 }
 
-/// Returns whether SIGINT or SIGTERM has been received, as opposed to only a call to [`stop`].
+/// Returns whether SIGINT or SIGTERM has been received, as opposed to only a call to [`request_stop`].
 pub(crate) fn is_signalled() -> bool {
     IS_SIGNALLED.load(Ordering::SeqCst)
 }

@@ -39,7 +39,7 @@ fn encoded(lsn: u64, page: PageId, ops: &[Op<'_>]) -> Vec<u8> {
     out
 }
 
-/// A page with 60 rows of 100 bytes.
+/// Returns a heap page with 60 rows of 100 bytes.
 fn heap_page() -> Page {
     let mut page = Page::absent(PageId::new(7));
     let row = [7; 100];

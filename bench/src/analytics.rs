@@ -1,4 +1,4 @@
-//! Times analytic queries on each peer and checks their results against PostgreSQL's.
+//! Times analytic queries on each server under test and checks their results against PostgreSQL's.
 
 use crate::peer::{Peer, PeerName, output_of};
 use crate::results::Results;
@@ -13,12 +13,12 @@ const TIMEOUT_SECONDS: u32 = 300;
 /// The end of the error message for a query that is forced onto DataFusion but not supported there. A forced query does
 /// not fall back to the row executor.
 const UNSUPPORTED_SUFFIX: &str = " in DataFusion is not supported yet";
-/// The number of times each query is run on each peer.
+/// The number of times each query is run on each server.
 const ROUNDS: u32 = 3;
-/// The number of rounds in the passes over readers. It is higher because one core may be slower than another for
-/// seconds at a time.
+/// The number of times each query is run when it is divided among readers. This is higher than `ROUNDS` because one
+/// core may be slower than another for seconds at a time.
 const READER_ROUNDS: u32 = 7;
-/// The names of the passes that divide each query among readers.
+/// The names of the runs in which each query is divided among one, two or three readers.
 const READER_PASSES: [&str; 3] = ["one reader", "two readers", "three readers"];
 
 type Generator = dyn Fn(&Path) -> std::io::Result<()>;
@@ -37,9 +37,10 @@ pub struct Workload {
     pub generate: Box<Generator>,
     /// The queries to time.
     pub queries: Vec<Query>,
-    /// A pgbench script that runs 500 times per second during the last pass. It must not change any query result.
+    /// A pgbench script that runs 500 times per second while the queries are timed for the last time. It must not
+    /// change any query result.
     pub write_script: String,
-    /// Whether the data is so large that the multi-process peers are skipped, because loading them would take most of
+    /// Whether the data is so large that the multi-process servers are skipped, because loading them would take most of
     /// the time.
     pub is_large: bool,
 }
@@ -53,12 +54,13 @@ pub struct Query {
     pub check: Option<String>,
 }
 
-/// The outcome of running one query on one peer.
+/// The outcome of running one query on one server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, PartialEq)]
 pub struct QueryOutcome {
-    /// The peer's name.
+    /// The name of the server configuration.
     pub peer: String,
-    /// The forced value of `redoubt.executor`, or another label that distinguishes the pass.
+    /// The forced value of `redoubt.executor`, or another label that distinguishes this run of the queries from others
+    /// on the same server.
     pub executor: Option<String>,
     /// The query's number, starting at 1.
     pub query: u32,
@@ -71,8 +73,9 @@ pub struct QueryOutcome {
     pub refused: Option<String>,
 }
 
-/// Loads the data and runs all queries on each peer in turn. The first peer's results are the reference. If PostgreSQL
-/// does not take part, as for sizes that would take it too long, the passes with a forced executor are skipped too.
+/// Loads the data and runs all queries on each server in turn. The first server's results are the reference. If
+/// PostgreSQL does not take part, as for sizes that would take it too long, the runs with a forced executor are skipped
+/// too.
 pub fn run(
     suite: &Suite,
     peers: &mut [Peer],
@@ -126,10 +129,11 @@ pub fn run(
     results.record_query_outcomes(&workload.name, passes.outcomes)
 }
 
-/// The name of PostgreSQL's pass without parallel workers. It is comparable to the row executor, which uses one core.
+/// The name of the run on PostgreSQL without parallel workers. That run is comparable to Redoubt's row executor, which
+/// uses one core.
 pub const NO_WORKERS: &str = "no workers";
 
-/// Runs passes over all queries of a workload and collects their outcomes.
+/// Runs all queries of a workload, in one pass per server and executor, and collects their outcomes.
 struct PassRunner<'a> {
     suite: &'a Suite,
     workload: &'a Workload,
@@ -143,7 +147,8 @@ impl PassRunner<'_> {
         self.run_passes_interleaved(peer, &[kind], rounds);
     }
 
-    /// Runs several kinds of pass, alternating between them for each query so that all see the same machine conditions.
+    /// Runs all queries under several configurations, alternating between them for each query so that all see the same
+    /// machine conditions.
     fn run_passes_interleaved(&mut self, peer: &Peer, kinds: &[Option<&str>], rounds: u32) {
         let names: Vec<_> = kinds.iter().flatten().copied().collect();
         eprintln!("{}: {} {}", self.workload.name, peer.name, names.join(", "));
@@ -172,7 +177,8 @@ impl PassRunner<'_> {
         }
     }
 
-    /// Runs the reader passes on a separate cluster, with each reader pinned to its own core if there are enough cores.
+    /// Runs all queries on a separate cluster, divided among one, two and three readers. Each reader is pinned to its
+    /// own core if there are enough cores.
     fn run_reader_passes(&mut self, home: &Path, dir: &Path) -> Result<(), String> {
         let settings = [format!("--readers={}", READER_PASSES.len()), "redoubt.metrics_address=".into()];
         let peer = Peer::start(PeerName::Processes, self.suite, home, &settings)?;

@@ -1,9 +1,9 @@
-//! The benchmark matrix. A cell is one combination of load, protocol and client count, and a plan selects the cells and
-//! their duration.
+//! The benchmark matrix. A cell, or [`BenchmarkCase`], is one combination of load, protocol and client count. A plan
+//! selects the cells and their duration.
 
 use std::fmt;
 
-/// The number of idle sessions in the cells that have idle sessions.
+/// The number of idle sessions in the benchmark cases that include any.
 const IDLE_SESSIONS: u32 = 2000;
 
 /// The names of sysbench's OLTP scripts.
@@ -19,14 +19,14 @@ const SYSBENCH_LOADS: [&str; 9] = [
     "bulk_insert",
 ];
 
-/// The loads in `bench/loads`.
+/// The names of the workloads that are defined by scripts in `bench/loads`.
 pub const SCRIPTED_LOADS: [&str; 3] = ["tpcc", "queue", "hot-row"];
 
 /// A client count that is run only on Redoubt, because that many PostgreSQL backends would not fit in a small machine's
 /// memory.
 pub const HIGH_CLIENT_COUNT: u32 = 5000;
 
-/// The cells of `--only headline`, over which the geometric mean is taken.
+/// The benchmark cases that `--only headline` selects, over which the geometric mean is taken.
 pub const HEADLINE_CELLS: [Cell; 8] = [
     Cell::prepared(Load::Tpcb, 1),
     Cell::prepared(Load::Tpcb, 8),
@@ -38,8 +38,8 @@ pub const HEADLINE_CELLS: [Cell; 8] = [
     Cell::prepared(Load::Sysbench("oltp_write_only"), 64),
 ];
 
-/// The cells of `--only contended`. TPC-B with 64 clients is the baseline for the cell with `HIGH_CLIENT_COUNT`
-/// clients.
+/// The benchmark cases that `--only contended` selects. TPC-B with 64 clients is the baseline for the case with
+/// `HIGH_CLIENT_COUNT` clients.
 const CONTENDED_CELLS: [Cell; 6] = [
     Cell::prepared(Load::Scripted("tpcc"), 8),
     Cell::prepared(Load::Scripted("queue"), 8),
@@ -52,15 +52,15 @@ const CONTENDED_CELLS: [Cell; 6] = [
 /// A workload: built into pgbench, provided by sysbench, or defined in `bench/loads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// `tpcb-like`: five statements in a transaction.
+    /// pgbench's `tpcb-like` script, which has five statements in a transaction.
     Tpcb,
     /// `simple-update` (`-N`): TPC-B without the updates of the contended teller and branch tables.
     SimpleUpdate,
-    /// `select-only` (`-S`).
+    /// pgbench's `select-only` script (`-S`).
     Select,
     /// One of sysbench's scripts.
     Sysbench(&'static str),
-    /// One of [`SCRIPTED_LOADS`].
+    /// A workload defined by scripts in `bench/loads`, one of [`SCRIPTED_LOADS`].
     Scripted(&'static str),
 }
 
@@ -137,7 +137,7 @@ impl fmt::Display for Cell {
 /// The parameters of a benchmark run: duration, rounds and data size.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The duration of one round of one cell on one peer.
+    /// The duration of one round of one benchmark case on one server.
     pub seconds: u32,
     /// The number of rounds.
     pub rounds: u32,
@@ -170,8 +170,8 @@ impl Plan {
         }
     }
 
-    /// Returns the cells to run: those whose names contain one of the words in `only`, or all if there are no such
-    /// words. Words that name peers are ignored.
+    /// Returns the benchmark cases to run: those whose names contain one of the words in `only`, or all if there are no
+    /// such words. Words that name servers are ignored.
     pub fn cells(&self, only: &[String]) -> Vec<Cell> {
         let (loads, protocols, clients): (&[Load], &[Protocol], &[u32]) = if self.quick {
             (&[Load::Tpcb, Load::Select], &[Protocol::Simple, Protocol::Prepared], &[8, 32])

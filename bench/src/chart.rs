@@ -1,4 +1,5 @@
-//! Draws SVG bar charts. Each cell has one bar per peer, with a line from the minimum to the maximum over all rounds.
+//! Draws SVG bar charts. Each benchmark case has one bar per server, with a line from the minimum to the maximum over
+//! all rounds.
 
 use crate::peer::PeerName;
 use crate::results::Results;

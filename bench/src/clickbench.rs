@@ -9,7 +9,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 const ROWS: u64 = 1_000_000;
-/// The concurrent updates. The table has no index, so they find rows by `ctid`.
+/// The pgbench script of the updates that run concurrently with the queries. The table has no index, so they find rows
+/// by `ctid`.
 const WRITES: &str = "\\set block random(0, 39999)
 \\set line random(1, 16)
 UPDATE hits SET JavaEnable = JavaEnable WHERE ctid = format('(%s,%s)', :block::int, :line::int)::tid;";
@@ -100,7 +101,7 @@ fn value(name: &str, kind: &str, row: u64, random: u64) -> String {
     }
 }
 
-/// SplitMix64's finaliser.
+/// Scrambles the bits of a number with SplitMix64's finaliser.
 fn mix(number: u64) -> u64 {
     let mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -14,7 +14,7 @@ const METHODS: [&str; 2] = ["io_uring", "portable"];
 const CELL: Cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients: 8, idle: 0 };
 const ROUND_SECONDS: u32 = 5;
 
-/// The throughput of one kind of peer under each I/O method.
+/// The throughput of one server configuration under each I/O method.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IoMethodComparison {
     peer: String,

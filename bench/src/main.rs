@@ -51,13 +51,13 @@ struct Arguments {
     /// Run fewer cells in short rounds, for a quick estimate.
     #[arg(long)]
     quick: bool,
-    /// Run only the cells and peers whose names contain one of these comma-separated words: `tpcb/simple/8`, `select`,
-    /// `redoubt-embedded`; or the cell sets `headline` and `contended`. If no peer is named, all peers run. The
-    /// scenarios `archive`, `bulk`, `costs`, `hnsw`, `import`, `mixed`, `postgis`, `readers`, `serverless`, `storage`,
-    /// `volume` and `zones` run only if they are named here.
+    /// Run only the benchmark cases and servers whose names contain one of these comma-separated words:
+    /// `tpcb/simple/8`, `select`, `redoubt-embedded`; or the case sets `headline` and `contended`. If no server is
+    /// named, all servers run. The scenarios `archive`, `bulk`, `costs`, `hnsw`, `import`, `mixed`, `postgis`,
+    /// `readers`, `serverless`, `storage`, `volume` and `zones` run only if they are named here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Duration in seconds of one round of one cell on one peer.
+    /// Duration in seconds of one round of one benchmark case on one server.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: Option<u32>,
     /// Number of rounds.
@@ -69,7 +69,7 @@ struct Arguments {
     /// Start over instead of resuming an interrupted run of the same commit and settings.
     #[arg(long)]
     fresh: bool,
-    /// Also kill -9 each peer after this many seconds of load, and measure its recovery time.
+    /// Also kill -9 each server after this many seconds of load, and measure its recovery time.
     #[arg(long, value_delimiter = ',')]
     kill_after_seconds: Vec<u32>,
     /// Scale factors at which the 22 queries of TPC-H are run.
@@ -257,7 +257,8 @@ fn measure_repair(suite: &Suite, home: &Path, mib: u32, results: &mut Results) -
     std::fs::remove_dir_all(home).map_err(|error| format!("{}: {error}", home.display()))
 }
 
-/// Fetches sysbench if any cell needs it. If it is unavailable, removes those cells and records them as skipped.
+/// Fetches sysbench if any benchmark case needs it. If it is unavailable, removes those cases and records them as
+/// skipped.
 fn fetch_sysbench(
     suite: &Suite,
     cells: &mut Vec<Cell>,
@@ -312,7 +313,7 @@ fn measure_cells(
     Ok(())
 }
 
-/// The temporary directory for the peers' data. It is removed on drop.
+/// The temporary directory for the data of the servers under test. It is removed on drop.
 struct ScratchHome(PathBuf);
 
 impl ScratchHome {

@@ -1,4 +1,4 @@
-//! Measures one round of one cell on one peer.
+//! Measures one round of one benchmark case on one server.
 
 use crate::accounting::{ResourceUsage, loopback_bytes, memory_kb, resource_usage};
 use crate::cell::{Cell, Load};
@@ -59,7 +59,7 @@ pub struct Measurement {
 }
 
 impl Measurement {
-    /// Runs a pgbench cell for at least one second. Returns an error if any transaction fails.
+    /// Runs a pgbench case for at least one second. Returns an error if any transaction fails.
     pub fn run_without_failures(
         suite: &Suite,
         peer: &Peer,
@@ -77,8 +77,8 @@ impl Measurement {
         }
     }
 
-    /// Runs the cell and collects the measurements. If the load fails, the failure is recorded in the measurement
-    /// rather than returned as an error.
+    /// Runs a benchmark case and collects the measurements. If the load fails, the failure is recorded in the
+    /// measurement rather than returned as an error.
     pub fn run(
         suite: &Suite,
         sysbench: Option<&Sysbench>,

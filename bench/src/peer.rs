@@ -16,18 +16,18 @@ pub enum PeerName {
     /// A PostgreSQL primary that waits for any three of five streaming standbys, so that a commit is on four of six
     /// copies.
     PgQuorum,
-    /// `redoubt start`.
+    /// Redoubt in one process, as started by `redoubt start`.
     Embedded,
-    /// `redoubt start --processes`.
+    /// Redoubt with separate storage node processes, as started by `redoubt start --processes`.
     Processes,
 }
 
 impl PeerName {
-    /// All peers, in the order in which a round runs them.
+    /// All server configurations, in the order in which a round runs them.
     pub const ALL: [PeerName; 4] =
         [PeerName::PgSingle, PeerName::PgQuorum, PeerName::Embedded, PeerName::Processes];
 
-    /// Returns the peer's name in the results and on the command line.
+    /// Returns the configuration's name in the results and on the command line.
     pub fn as_str(self) -> &'static str {
         match self {
             PeerName::PgSingle => "pg-single",
@@ -37,17 +37,17 @@ impl PeerName {
         }
     }
 
-    /// Whether the peer is a Redoubt configuration.
+    /// Whether this is a Redoubt configuration.
     pub fn is_redoubt(self) -> bool {
         matches!(self, PeerName::Embedded | PeerName::Processes)
     }
 
-    /// Returns the peer with the given name.
+    /// Returns the server configuration with the given name.
     pub fn by_name(name: &str) -> Option<PeerName> {
         PeerName::ALL.into_iter().find(|peer| peer.as_str() == name)
     }
 
-    /// Returns the peers named in `words`, or all peers if none is named.
+    /// Returns the server configurations named in `words`, or all if none is named.
     pub fn selected_by(words: &[String]) -> Vec<PeerName> {
         let named: Vec<PeerName> =
             PeerName::ALL.into_iter().filter(|peer| words.iter().any(|word| word == peer.as_str())).collect();

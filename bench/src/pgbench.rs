@@ -19,8 +19,8 @@ pub fn load(suite: &Suite, peer: &Peer, scale: u32) -> Result<f64, String> {
     Ok(started.elapsed().as_secs_f64())
 }
 
-/// Like `load`, but puts random hexadecimal digits in the filler column. These rows compress to about half their size,
-/// whereas pgbench's own compress to a tenth.
+/// Fills pgbench's tables like `load`, but puts random hexadecimal digits in the filler column. These rows compress to
+/// about half their size, whereas pgbench's own compress to a tenth.
 pub fn load_realistic_rows(suite: &Suite, port: u16, scale: u32) -> Result<f64, String> {
     let client = |program: &str, arguments: &[&str]| {
         let mut command = suite.program(program);
@@ -59,7 +59,7 @@ fn write_accounts(mut out: impl Write, scale: u32) -> io::Result<()> {
     out.flush()
 }
 
-/// Runs a cell for at least `seconds`. Latencies are taken from pgbench's per-transaction log.
+/// Runs a benchmark case for at least `seconds`. Latencies are taken from pgbench's per-transaction log.
 pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<LoadReport, String> {
     let script = match cell.load {
         Load::Scripted(load) => crate::scripted::pgbench_arguments(suite, peer, load)?,
@@ -85,7 +85,7 @@ pub fn run(suite: &Suite, peer: &Peer, cell: &Cell, seconds: u32) -> Result<Load
     Ok(run)
 }
 
-/// Returns the pgbench arguments for connecting to a peer.
+/// Returns the pgbench arguments for connecting to a server.
 pub fn connection_arguments(peer: &Peer) -> Vec<String> {
     ["-h", "127.0.0.1", "-p", &peer.port().to_string(), "-U", "postgres", "postgres"]
         .map(str::to_string)

@@ -1,4 +1,4 @@
-//! Runs PostgreSQL as a peer, either alone or with streaming standbys and quorum commit.
+//! Runs PostgreSQL as a server under test, either alone or with streaming standbys and quorum commit.
 
 use crate::peer::output_of;
 use crate::processes::{OwnedProcess, command_killed_on_exit};
@@ -10,7 +10,7 @@ use std::process::Command;
 /// The ID of the user `nobody`. PostgreSQL refuses to run as root, so it runs as this user when the benchmark is root.
 const UNPRIVILEGED_UID: &str = "65534";
 
-/// A primary and its standbys.
+/// A running PostgreSQL primary and its standbys.
 pub struct Postgres {
     suite: Suite,
     home: PathBuf,

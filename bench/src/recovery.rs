@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// How often to check that the load is still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Kills the peer after `seconds` of full load. Returns the seconds until it is ready again.
+/// Kills the server after `seconds` of full load. Returns the seconds until it is ready again.
 pub fn measure(suite: &Suite, peer: &mut Peer, seconds: u32, clients: u32) -> Result<f64, String> {
     let cell = Cell { load: Load::Tpcb, protocol: Protocol::Prepared, clients, idle: 0 };
     let mut load = suite.program("pgbench");

@@ -1,4 +1,4 @@
-//! Runs Redoubt as a peer, either in one process or in seven.
+//! Runs Redoubt as a server under test, either in one process or in seven.
 
 use crate::peer::output_of;
 use crate::processes::{OwnedProcess, command_killed_on_exit};

@@ -18,7 +18,8 @@ const MIB_PER_SCALE: u32 = 15;
 const TRANSACTIONS_PER_SECOND: u32 = 500;
 /// The node whose directory is deleted. It stores full segments.
 const LOST_NODE: u64 = 1;
-/// The number of 16 MiB log chunks that a node retains under the `redoubt.log_lazy_size` set in `measure`, plus two.
+/// The most log chunks, of 16 MiB each, that a node may have for its log to count as coalesced. It is what the
+/// `redoubt.log_lazy_size` set in `measure` retains, plus two.
 const MAX_SETTLED_CHUNKS: u64 = 6;
 /// How often to poll the cluster status. More frequent polling would take CPU time from the repair.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -25,7 +25,7 @@ pub fn progress(done: usize, total: usize, measured_now: usize, elapsed: Duratio
     }
 }
 
-/// Formats the table of all cells, with throughput ratios and each peer's costs per transaction.
+/// Formats the table of all benchmark cases, with throughput ratios and each server's costs per transaction.
 pub fn table(results: &Results) -> String {
     let (commit, version) = results.versions();
     let mut out = format!("commit {commit}, PostgreSQL {version}; medians over rounds, (least-greatest)\n\n");
@@ -93,7 +93,7 @@ pub fn table(results: &Results) -> String {
 }
 
 /// Formats a Markdown table that compares embedded Redoubt with a single PostgreSQL. It includes the geometric mean if
-/// all headline cells have run.
+/// all cases of the `headline` set have run.
 pub fn summary(results: &Results) -> String {
     let peers = [PeerName::PgSingle, PeerName::Embedded];
     let against = |cell: &str| results.ratio(cell, peers[1], peers[0], |m| m.tps);
@@ -120,8 +120,8 @@ pub fn summary(results: &Results) -> String {
     )
 }
 
-/// Formats a Markdown table of each query's median seconds, with a column per pass, followed by the failed and
-/// unsupported queries.
+/// Formats a Markdown table of each query's median seconds, with a column per server and executor, followed by the
+/// failed and unsupported queries.
 pub fn query_table(workload: &str, all: &[QueryOutcome]) -> String {
     // The outcomes of interleaved passes are mixed, so group them by pass.
     let mut passes: Vec<Vec<QueryOutcome>> = Vec::new();

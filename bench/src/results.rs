@@ -22,17 +22,17 @@ struct ResultsFile {
     scale: u32,
     seconds: u32,
     cores: usize,
-    /// Each peer's non-default settings.
+    /// Each server's non-default settings.
     settings: Vec<(String, Vec<String>)>,
-    /// The peer and the duration in seconds of each `pgbench -i`.
+    /// The server and the duration in seconds of each `pgbench -i`.
     loads: Vec<(String, f64)>,
     rounds: Vec<Round>,
-    /// For each crash test: the peer, the seconds of load before the kill, and the seconds until it was ready again.
+    /// For each crash test: the server, the seconds of load before the kill, and the seconds until it was ready again.
     recoveries: Vec<(String, u32, f64)>,
     /// The query outcomes of each analytic workload.
     #[serde(default)]
     analytics: Vec<(String, Vec<QueryOutcome>)>,
-    /// The results of the sustained benchmark for each server, with the duration of its cells in seconds.
+    /// The results of the sustained benchmark for each server, with the duration of its TPC-B runs in seconds.
     #[serde(default)]
     sustained: Vec<(u32, SustainedResults)>,
     #[serde(default)]
@@ -92,7 +92,7 @@ impl Results {
         (&self.content.commit, &self.content.postgresql)
     }
 
-    /// Whether a round of a cell has been run on a peer.
+    /// Whether a round of a benchmark case has been run on a server.
     pub fn has_round(&self, cell: &Cell, round: u32, peer: PeerName) -> bool {
         let cell = cell.to_string();
         self.content.rounds.iter().any(|r| r.cell == cell && r.round == round && r.peer == peer.as_str())
@@ -111,7 +111,7 @@ impl Results {
         self.save()
     }
 
-    /// Records the time taken to fill the tables, and the peer's settings.
+    /// Records the time taken to fill the tables, and the server's settings.
     pub fn record_load(&mut self, peer: &Peer, seconds: f64) -> Result<(), String> {
         let name = peer.name.as_str().to_string();
         self.content.settings.retain(|(known, _)| *known != name);
@@ -120,19 +120,19 @@ impl Results {
         self.save()
     }
 
-    /// Returns the minimum, median and maximum duration of `pgbench -i` on a peer, in seconds.
+    /// Returns the minimum, median and maximum duration of `pgbench -i` on a server, in seconds.
     pub fn load_time(&self, peer: PeerName) -> Option<Spread> {
         let of_peer = self.content.loads.iter().filter(|(name, _)| name == peer.as_str());
         Spread::from_values(of_peer.map(|(_, seconds)| *seconds).collect())
     }
 
-    /// Records how long a peer took to be ready after kill -9.
+    /// Records how long a server took to be ready after kill -9.
     pub fn record_recovery(&mut self, peer: PeerName, after_seconds: u32, ready: f64) -> Result<(), String> {
         self.content.recoveries.push((peer.as_str().to_string(), after_seconds, ready));
         self.save()
     }
 
-    /// Returns, for each crash test, the peer, the seconds of load before kill -9, and the seconds until it was ready
+    /// Returns, for each crash test, the server, the seconds of load before kill -9, and the seconds until it was ready
     /// again.
     pub fn recoveries(&self) -> &[(String, u32, f64)] {
         &self.content.recoveries
@@ -144,7 +144,7 @@ impl Results {
         self.save()
     }
 
-    /// Returns the results of the sustained benchmark whose cells ran for `seconds`.
+    /// Returns the results of the sustained benchmark whose TPC-B runs lasted `seconds`.
     pub fn sustained(&self, seconds: u32) -> Vec<SustainedResults> {
         self.content.sustained.iter().filter(|(of, _)| *of == seconds).map(|(_, one)| one.clone()).collect()
     }
@@ -180,7 +180,7 @@ impl Results {
         &self.content.skipped
     }
 
-    /// Returns the cell, the peer and the error of each round that failed.
+    /// Returns the benchmark case, the server and the error of each round that failed.
     pub fn errors(&self) -> impl Iterator<Item = (&str, &str, &str)> {
         let of = |round: &'_ Round| round.measured.trouble.is_some();
         self.content
@@ -190,7 +190,7 @@ impl Results {
             .map(|round| (&*round.cell, &*round.peer, round.measured.trouble.as_deref().unwrap_or_default()))
     }
 
-    /// Returns the names of the measured cells, in the order in which they were first run.
+    /// Returns the names of the measured benchmark cases, in the order in which they were first run.
     pub fn cells(&self) -> Vec<String> {
         let mut cells: Vec<String> = Vec::new();
         for round in &self.content.rounds {
@@ -201,13 +201,14 @@ impl Results {
         cells
     }
 
-    /// Returns the spread of one metric over all rounds of a cell on a peer.
+    /// Returns the minimum, median and maximum of one metric over all rounds of a benchmark case on a server.
     pub fn spread(&self, cell: &str, peer: PeerName, figure: impl Fn(&Measurement) -> f64) -> Option<Spread> {
         let of_cell = self.content.rounds.iter().filter(|r| r.cell == cell && r.peer == peer.as_str());
         Spread::from_values(of_cell.map(|round| figure(&round.measured)).collect())
     }
 
-    /// Returns the spread of the per-round ratio of one metric between two peers, over all rounds that both have run.
+    /// Returns the minimum, median and maximum of the per-round ratio of one metric between two servers, over all
+    /// rounds that both have run.
     pub fn ratio(
         &self,
         cell: &str,
@@ -238,7 +239,7 @@ impl Results {
         self.save()
     }
 
-    /// Whether a workload's outcomes are already recorded for all of these peers.
+    /// Whether a workload's outcomes are already recorded for all of these servers.
     pub fn has_query_outcomes(&self, workload: &str, peers: &[&Peer]) -> bool {
         let known = self.content.analytics.iter().find(|(name, _)| name == workload);
         peers

@@ -1,4 +1,5 @@
-//! Benchmarks outside the cell matrix, mostly of Redoubt's own features. A scenario runs only when `--only` names it.
+//! Benchmarks outside the matrix of loads, protocols and client counts, mostly of Redoubt's own features. A scenario
+//! runs only when `--only` names it.
 
 mod archive;
 mod bulk;
@@ -46,7 +47,7 @@ const SELECT_ONLY: &str = "--builtin=select-only";
 const POINT_QUERY: &str = "SELECT FROM pgbench_accounts WHERE aid = 1";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A series of measurements.
+/// A named benchmark that takes its own series of measurements, and runs only on request.
 pub struct Scenario {
     /// The scenario's name on the command line and in the results.
     pub name: &'static str,
@@ -97,7 +98,7 @@ impl Scenario {
 struct ScenarioRun<'a> {
     suite: &'a Suite,
     home: &'a Path,
-    /// The peers selected on the command line, for scenarios that compare peers.
+    /// The server configurations selected on the command line, for scenarios that compare them.
     peers: &'a [PeerName],
     size: ScenarioSize,
     figures: Vec<(String, Vec<f64>)>,
@@ -132,7 +133,7 @@ impl ScenarioRun<'_> {
         Peer::start(kind, self.suite, &self.home.join(name), &settings.collect::<Vec<_>>())
     }
 
-    /// Like `start`, but also fills pgbench's tables.
+    /// Starts a server and fills pgbench's tables.
     fn start_loaded(&self, kind: PeerName, name: &str, settings: &[&str]) -> Result<Peer, String> {
         let peer = self.start(kind, name, settings)?;
         pgbench::load(self.suite, &peer, self.size.scale).map(|_| peer)
@@ -172,7 +173,7 @@ impl ScenarioRun<'_> {
         if run.failed == 0 { Ok(run) } else { Err(format!("{} transactions failed", run.failed)) }
     }
 
-    /// Like `run_load`, but also measures latencies.
+    /// Runs pgbench like `run_load`, and also measures latencies.
     fn run_load_with_latencies(
         &self,
         port: u16,
@@ -243,7 +244,7 @@ fn signal(peer: &Peer, signal: &str) -> Result<(), String> {
     output_of(Command::new("kill").arg(signal).args(peer.root_pids().iter().map(u32::to_string))).map(drop)
 }
 
-/// Stops a peer cleanly. Merely dropping a peer kills it.
+/// Stops a server cleanly. Merely dropping it kills it.
 fn stop(peer: Peer) -> Result<(), String> {
     signal(&peer, "-TERM")?;
     wait_until("the server has stopped", 10, || !peer.root_pids().into_iter().any(is_running))

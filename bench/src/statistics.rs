@@ -12,11 +12,11 @@ pub fn percentile(sorted: &[u64], share: f64) -> u64 {
 /// The minimum, median and maximum of a set of numbers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// The minimum.
+    /// The smallest of the numbers.
     pub min: f64,
     /// The middle value, or the mean of the two middle values.
     pub median: f64,
-    /// The maximum.
+    /// The largest of the numbers.
     pub max: f64,
 }
 

@@ -13,7 +13,8 @@ use std::process::Command;
 use std::time::Instant;
 
 const CLIENTS: u32 = 8;
-/// `shared_buffers` per unit of pgbench's scale factor: enough for all the data, and enough for a tenth of it.
+/// The `shared_buffers` that holds all the data, per unit of pgbench's scale factor. `SMALL_CACHE_KB_PER_SCALE` holds a
+/// tenth of it.
 const LARGE_CACHE_KB: u32 = 512 * 1024 / 20;
 pub const SMALL_CACHE_KB: u32 = 32 * 1024 / 20;
 const SCANS: usize = 5;
@@ -24,21 +25,20 @@ const NO_COLUMN_CACHE: &str = "redoubt.column_cache=0";
 /// One server's results in the sustained benchmark.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SustainedResults {
-    /// The peer's name.
+    /// The name of the server configuration.
     pub server: String,
     figures: Vec<(String, f64)>,
 }
 
 /// The parameters of the sustained benchmark.
 pub struct SustainedBenchmark<'a> {
-    /// PostgreSQL's programs.
+    /// The PostgreSQL installation whose programs the benchmark runs.
     pub suite: &'a Suite,
     /// The directory for each server's data. It must not exist, and is removed after each server.
     pub home: &'a Path,
     /// pgbench's scale factor.
     pub scale: u32,
-    /// The duration of each TPC-B cell with eight clients. The warm-up takes half as long, and every other cell a
-    /// sixth.
+    /// The duration of each TPC-B run with eight clients. The warm-up takes half as long, and every other run a sixth.
     pub seconds: u32,
 }
 
@@ -101,7 +101,8 @@ impl SustainedBenchmark<'_> {
         Ok(())
     }
 
-    /// Measures `-S` after a warm-up twice as long, and the median time of a table scan, whose result is checked.
+    /// Measures pgbench's select-only load after a warm-up twice as long, and the median time of a table scan, whose
+    /// result is checked.
     fn measure_reads(&self, peer: &Peer) -> Result<(Measurement, f64), String> {
         self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 3)?;
         let select = self.measure_cell(peer, Load::Select, Protocol::Prepared, CLIENTS, self.seconds / 6)?;
@@ -142,8 +143,8 @@ impl SustainedResults {
         self.figures.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
-    /// Returns the peer that this server is compared with: PostgreSQL with the same number of copies that flush
-    /// separately.
+    /// Returns the name of the server that this one is compared with: PostgreSQL with the same number of copies that
+    /// flush separately.
     fn baseline(&self) -> Option<&str> {
         match PeerName::by_name(&self.server) {
             Some(PeerName::Embedded) => Some(PeerName::PgSingle.as_str()),

@@ -7,8 +7,7 @@ use redoubt_conformance::Suite;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The number of tables, and the rows in each. The tables are recreated before every round, because some loads grow or
-/// empty them.
+/// The number of sysbench tables. They are recreated before every round, because some loads grow or empty them.
 const TABLES: u32 = 4;
 const ROWS: u32 = 100_000;
 
@@ -87,7 +86,7 @@ impl Sysbench {
 }
 
 /// Parses sysbench's report. sysbench retries transactions that hit a deadlock or a duplicate key, so these do not
-/// count as failures on any peer.
+/// count as failures on any server.
 fn parse(text: &str) -> Result<LoadReport, String> {
     let words = |name: &str| -> Option<Vec<f64>> {
         let rest = text.lines().find_map(|line| line.trim_start().strip_prefix(name))?;

@@ -14,7 +14,8 @@ use tpchgen::generators as tables;
 const QUERIES: u32 = 22;
 const TABLES: [&str; 8] =
     ["region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem"];
-/// The concurrent updates. Order keys are sparse: only a quarter of the possible values exist.
+/// The pgbench script of the updates that run concurrently with the queries. Order keys are sparse: only a quarter of
+/// the possible values exist.
 const WRITES: &str = "\\set key 32 * random(0, :orders / 8 - 1) + random(1, 7)
 UPDATE orders SET o_clerk = 'another' WHERE o_orderkey = :key;";
 

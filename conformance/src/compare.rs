@@ -11,7 +11,7 @@ use crate::recording::{Exchange, ExchangeEnd};
 pub struct Expected {
     /// The statement and its response in the first recording.
     pub first: Exchange,
-    /// The same in the second recording, or `None` if that has no such statement.
+    /// The statement and its response in the second recording, or `None` if that recording has no such statement.
     pub second: Option<Exchange>,
 }
 
@@ -80,7 +80,8 @@ fn line_kind(line: &str) -> &str {
     line.split(' ').next().unwrap_or_default()
 }
 
-/// Whether `ours` matches the parts on which both recordings agree.
+/// Whether Redoubt's text `ours` matches PostgreSQL's in all parts where its two recordings, `first` and `second`,
+/// agree.
 fn same_text(first: &str, second: &str, ours: &str) -> bool {
     if first == second {
         return first == ours;

@@ -8,7 +8,7 @@ use crate::recording::Exchange;
 pub enum Difference {
     /// The rows, columns or row counts differ.
     Rows,
-    /// Like `Rows`, but the statement refers to a system catalog, view or function.
+    /// The rows, columns or row counts differ, in a statement that refers to a system catalog, view or function.
     CatalogRows,
     /// Only PostgreSQL fails.
     MissingError,

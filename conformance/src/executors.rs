@@ -48,8 +48,8 @@ pub struct ExecutorTally {
     pub queries: usize,
     /// The number of queries that DataFusion ran to completion.
     pub ran: usize,
-    /// The number of completed queries that have no FROM clause, and that the planner may therefore have evaluated
-    /// itself.
+    /// The number of queries that DataFusion completed and that have no FROM clause. The planner may have evaluated
+    /// these without running DataFusion.
     pub ran_without_from: usize,
     /// The number of queries that failed with the same error in both executors.
     pub failed_in_both: usize,

@@ -34,7 +34,7 @@ pub use replicas::ReplicaPorts;
 pub use schemas::SchemaHistory;
 pub use switches::SWITCHES_QUERY;
 
-/// The settings that Redoubt must be started with, so that the subscriber works.
+/// The settings that Redoubt must be started with, so that generators can use logical replication.
 pub const REDOUBT_SETTINGS: &[&str] = &["wal_level=logical"];
 
 /// All generators.
@@ -66,8 +66,9 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// Writes to the tables already in Redoubt's data directory, runs the first `cases` cases of a seed, and checks the
-    /// resulting data. An error that ends the run early counts as a difference.
+    /// Runs the first `cases` cases of a seed, and checks the integrity of the resulting data. Before that, it writes
+    /// to any tables that already exist in Redoubt's data directory. An error that ends the run early counts as a
+    /// difference.
     pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Tally {
         let mut tally = Tally::default();
         match switches::set_batch_rows(servers, seed)
@@ -91,12 +92,12 @@ pub struct Servers<'a> {
     pub postgres_port: u16,
     /// The ports of Redoubt's reader and standby, if it has them.
     pub replicas: Option<ReplicaPorts>,
-    /// Whether `redoubt_port` belongs to the [`crate::SwitchoverProxy`] proxy. If so, generators omit work that would
-    /// prevent a session from being moved.
+    /// Whether `redoubt_port` is the port of a [`crate::SwitchoverProxy`]. If so, generators omit work that would
+    /// prevent a session from being moved to the new writer.
     pub has_switchovers: bool,
     /// The suite that provides PostgreSQL's programs.
     pub suite: &'a Suite,
-    /// Runs `redoubt ctl check` with these options.
+    /// A function that runs `redoubt ctl check` with the given options.
     pub check_integrity: &'a dyn Fn(&[String]) -> Result<(), String>,
 }
 
@@ -187,7 +188,7 @@ fn views(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Resul
 /// The set-up for a run of [`RandomQueries`], and how its results are compared.
 struct QueryWorkload<'a> {
     set_up: &'a str,
-    /// The tables to age during the run.
+    /// The tables that get random schema changes and maintenance during the run.
     tables: &'a [&'a str],
     rows: RowExtractor,
 }
@@ -204,8 +205,8 @@ impl QueryWorkload<'_> {
         /// queries are meant to reuse.
         const QUERIES_PER_SETTINGS: usize = 10;
         const QUERIES_PER_AGEING: usize = 15;
-        /// Resets the scratch tables. Their contents may differ between the servers, because the plan determines
-        /// whether a change to them hits a subquery that returns too many rows.
+        /// SQL that resets the scratch tables. Their contents may differ between the servers, because whether a
+        /// statement on them fails with a multi-row subquery error depends on the plan.
         const REFILL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
         let (mut both, mut switches) =

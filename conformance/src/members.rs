@@ -76,7 +76,7 @@ impl Member {
         Self::run_binary(&redoubt_binary(), dir, words)
     }
 
-    /// Like `run`, but with a different binary.
+    /// Runs a command of the given `redoubt` binary on a data directory.
     pub fn run_binary(binary: &Path, dir: &Path, words: &[&str]) -> Member {
         let mut command = Command::new(binary);
         command.args(words).arg("-D").arg(dir);

@@ -99,7 +99,7 @@ pub struct RandomQueries {
     alias_count: u32,
     /// Statements to return before generating new ones, in reverse order.
     pending: Vec<String>,
-    /// Whether nested queries also use parameters and the constructs of `varied`.
+    /// Whether nested queries also use parameters, and the error-prone constructs from the `varied` module.
     is_varied: bool,
 }
 

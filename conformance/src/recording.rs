@@ -221,7 +221,7 @@ pub fn save(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
     file.flush().map_err(explain)
 }
 
-/// Reads a file written by [`save`].
+/// Reads the exchanges from a file written by [`save_exchanges`].
 pub fn load(path: &Path) -> Result<Vec<Exchange>, String> {
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let file = BufReader::new(fs::File::open(path).map_err(explain)?);

@@ -45,11 +45,11 @@ pub struct SuiteRun {
     pub target: Target,
     /// The port that the recording proxies connect to.
     upstream_port: u16,
-    /// One lane for each file that can run concurrently. There is always at least one.
+    /// One proxy and output directory for each file that can run concurrently. There is always at least one.
     lanes: Vec<Lane>,
     is_direct: bool,
     database: String,
-    /// The requested name of the run's first database, and (below) the number of databases created after it.
+    /// The requested name of the run's first database.
     first_database: String,
     databases: usize,
     differences: String,
@@ -142,8 +142,8 @@ impl SuiteRun {
         self.run_one(command, name)
     }
 
-    /// Bypasses the proxy, in which one connection's response can overtake another's notice. Only pg_regress's output
-    /// is compared then.
+    /// Makes clients connect directly instead of through the recording proxy, in which one connection's response can
+    /// overtake another's notice. Only pg_regress's output is compared then.
     pub fn without_proxy(mut self) -> SuiteRun {
         self.is_direct = true;
         self

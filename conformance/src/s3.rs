@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The only access key ID that the store accepts.
+/// The only access key ID that the test S3 server accepts.
 pub const KEY_ID: &str = "redoubt-test";
-/// The secret access key for [`KEY_ID`].
+/// The secret access key for [`ACCESS_KEY_ID`].
 pub const SECRET: &str = "not-a-secret";
 
 /// Sets the test's S3 credentials on a command, overriding any that the user has.
@@ -21,7 +21,7 @@ pub fn set_credentials(command: &mut Command) -> &mut Command {
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 
-/// How the proxy in front of the store treats requests.
+/// How the fault-injecting proxy in front of the S3 server treats requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum ProxyMode {
     /// Requests are forwarded unchanged.
@@ -40,7 +40,7 @@ pub enum ProxyMode {
     RejectUploads(&'static str),
     /// Uploads are cut off partway through their body.
     TruncateUploads,
-    /// Uploads reach the store, but their responses are dropped.
+    /// Uploads reach the S3 server, but their responses are dropped.
     DropUploadResponses,
     /// Requests whose request line contains this text fail with this HTTP status.
     RejectMatching(&'static str, &'static str),
@@ -59,11 +59,12 @@ pub enum ProxyMode {
     TruncateResponses,
     /// Conditional writes fail with 501 Not Implemented.
     NoConditionalWrites,
-    /// The next upload of the owner object is blocked. The mode is then `Blocked` until the test changes it.
+    /// The next upload of the object that records the archive's owner is blocked. The mode is then `Blocked` until the
+    /// test changes it.
     BlockOwnerUpload,
     /// A request is blocked until the mode changes.
     Blocked,
-    /// Like `BlockOwnerUpload`, for the next download of page images.
+    /// The next download of page images is blocked. The mode is then `Blocked` until the test changes it.
     BlockImageDownload,
     /// Requests are forwarded and counted.
     Counting(Traffic),
@@ -146,13 +147,15 @@ impl S3Server {
         self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
     }
 
-    /// Like `location`, with the proxy listening on this socket.
+    /// Returns the S3 URL of a prefix, served through a new proxy on `listener`, and a function that sets the proxy's
+    /// mode.
     pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(ProxyMode) + use<>) {
         let (url, link) = self.watched_location(listener, prefix);
         (url, move |now| *link.lock().expect("no panic") = now)
     }
 
-    /// Like `location_at`, but returns the shared mode, so that the test can also read it.
+    /// Returns the S3 URL of a prefix, served through a new proxy on `listener`, and the proxy's shared mode, which the
+    /// test can both set and read.
     pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<ProxyMode>>) {
         let link = Arc::new(Mutex::new(ProxyMode::Healthy));
         let url =
@@ -167,12 +170,12 @@ impl S3Server {
         (url.into(), link)
     }
 
-    /// Writes an object through the filer, bypassing the S3 API.
+    /// Writes an object through SeaweedFS's filer interface, bypassing the S3 API.
     pub fn overwrite(&self, key: &str, content: &[u8]) -> bool {
         self.filer_request("PUT", key, content).is_ok()
     }
 
-    /// Reads an object through the filer, bypassing the S3 API.
+    /// Reads an object through SeaweedFS's filer interface, bypassing the S3 API.
     pub fn read(&self, key: &str) -> Option<Vec<u8>> {
         self.filer_request("GET", key, b"").ok()
     }

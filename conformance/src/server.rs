@@ -103,7 +103,7 @@ impl Server {
         Server::start_with(dir, unused_port(), &[])
     }
 
-    /// Like `start`, with a given port and extra arguments.
+    /// Runs `redoubt start` with the given port and extra arguments, and waits until the server accepts queries.
     pub fn start_with(dir: &Path, port: u16, arguments: &[&str]) -> Server {
         Server::start_command(Server::command(dir, port, arguments), dir, port)
     }

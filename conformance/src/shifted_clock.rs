@@ -42,7 +42,7 @@ impl ShiftedClock {
             .expect("written");
     }
 
-    /// Like `shift`, but waits until the server sees the change.
+    /// Sets the clock `offset_s` seconds ahead of the real time, and waits until the server sees the change.
     pub fn shift_and_wait(&self, server: &Server, offset_s: i64) {
         self.shift(offset_s);
         let expected_s = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs_f64() + offset_s as f64;

@@ -29,8 +29,8 @@ pub struct SideBySide {
 pub enum Comparison {
     /// Both servers returned the same rows.
     Same,
-    /// Both servers failed with the same SQLSTATE. Also used if one hit a subquery with too many rows, because the plan
-    /// determines whether that subquery runs at all.
+    /// Both servers failed with the same SQLSTATE. Also used if either failed because a scalar subquery returned
+    /// several rows, since the plan determines whether that subquery runs at all.
     BothFailed,
     /// Redoubt reports as unsupported something that PostgreSQL supports.
     Unsupported(String),
@@ -43,7 +43,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Stores `outcome` unless an earlier outcome other than `Same` is already stored.
+    /// Stores `outcome` if all comparisons so far were `Same`, so that the first other outcome is kept.
     pub(crate) fn keep_first(&mut self, statement: &str, outcome: Comparison) {
         if *self == Comparison::Same {
             *self = match outcome {
@@ -69,14 +69,14 @@ pub struct Tally {
     pub unordered: usize,
     /// The cases whose results differ, each with a description of the difference.
     pub different: Vec<(String, String)>,
-    /// The number of ageing steps of each kind that have run.
+    /// The number of random schema changes and maintenance steps that have run, by kind.
     pub ageing_counts: BTreeMap<&'static str, usize>,
     /// The number of reader and standby results that matched the writer's, by the state of the concurrent transaction.
     pub on_replicas: BTreeMap<&'static str, usize>,
     /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
     pub events: BTreeMap<String, usize>,
-    /// The steps that have aged the current tables since the last difference. Earlier steps are reported with that
-    /// difference.
+    /// The random schema changes and maintenance applied to the current tables since the last difference was reported.
+    /// Earlier steps were reported with that difference.
     pub(crate) history: Vec<String>,
 }
 

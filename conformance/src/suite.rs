@@ -32,7 +32,7 @@ impl Suite {
         Ok(Suite { root, version, major })
     }
 
-    /// Like [`Suite::for_major`], but reports the test as skipped if the suite is unavailable.
+    /// Returns the suite of a major version. If it is unavailable, reports the test as skipped and returns `None`.
     pub fn or_skip(major: u32, what: &str) -> Option<Suite> {
         Suite::for_major(major)
             .inspect_err(|reason| crate::report_skipped(&format!("{what} ({major})"), reason))

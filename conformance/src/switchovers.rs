@@ -19,7 +19,7 @@ const RETRY_LIMIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The codes of SSLRequest and GSSENCRequest.
 const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
-/// SQL fragments after which a session may no longer be movable.
+/// SQL fragments that may tie a session to its instance, so that a switchover cannot move it.
 const PINNING_KEYWORDS: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 
 /// The proxy that triggers switchovers. It accepts clients until it is dropped.

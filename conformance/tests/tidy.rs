@@ -184,7 +184,7 @@ fn the_modules_of_the_binary_respect_their_layers() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The pure crates are `no_std`, so that they cannot use a clock, a socket or a file.
+/// Checks that the crates without I/O are `no_std`, so that they cannot use a clock, a socket or a file.
 #[test]
 fn pure_crates_are_no_std() {
     for path in ["storage/page/src/lib.rs", "storage/protocol/src/lib.rs"] {
@@ -328,8 +328,9 @@ fn dependency_features(selection: &str) -> BTreeMap<String, String> {
     lines.filter_map(|line| line.split_once('|')).map(|(name, on)| (name.into(), on.into())).collect()
 }
 
-/// If tests need a dependency with different features than the server does, it is built twice, along with everything
-/// that depends on it. That adds minutes to `make try` after `make test`.
+/// Checks that `make run` and `make test` build dependencies with the same features. If tests need a dependency with
+/// different features than the server does, it is built twice, along with everything that depends on it. That adds
+/// minutes to `make try` after `make test`.
 #[test]
 fn run_and_test_build_the_same_dependencies() {
     let (server, all) = (dependency_features("--package=redoubt"), dependency_features("--workspace"));
@@ -359,7 +360,7 @@ fn has_doctest(text: &str) -> bool {
     languages.any(|language| !["text", "sql", "sh"].contains(&language))
 }
 
-/// Doctests are banned because `make test` does not run them.
+/// Checks that there are no doctests, which `make test` would not run.
 #[test]
 fn there_are_no_doctests() {
     assert!(has_doctest("/// ```\n/// ```") && !has_doctest("//! ```text\n//! ```"));
@@ -394,7 +395,8 @@ fn targets_with_testing_disabled_contain_no_tests() {
     }
 }
 
-/// Without this check, a renamed test would silently enter or leave the set that `make test` runs.
+/// Checks that every test listed as long is an existing integration test. Otherwise a renamed test would silently enter
+/// or leave the set that `make test` runs.
 #[test]
 fn long_tests_are_integration_tests_that_exist() {
     let (targets, mut main) = (targets(), PathBuf::new());
@@ -417,7 +419,8 @@ fn long_tests_are_integration_tests_that_exist() {
     }
 }
 
-/// A table definition that was read before the table was locked may refer to storage that has since been replaced.
+/// Checks that only a few files open a table's heap. A table definition that was read before the table was locked may
+/// refer to storage that has since been replaced.
 #[test]
 fn heaps_are_opened_in_one_place() {
     // These files are exempt. System catalogs never change their storage, and a reader's part of a query runs under its
@@ -440,7 +443,8 @@ fn heaps_are_opened_in_one_place() {
     );
 }
 
-/// Plans must run through a `RunningStatement`, because only it registers their tables and finishes their work.
+/// Checks that only a few files run plans. Plans must run through a `RunningStatement`, because only it registers their
+/// tables and finishes their work.
 #[test]
 fn plans_are_run_in_one_place() {
     const ALLOWED: [&str; 2] =
@@ -454,7 +458,8 @@ fn plans_are_run_in_one_place() {
     );
 }
 
-/// In the planner, a negative attribute number is not necessarily a system column.
+/// Checks that the planner never classifies an attribute number by its sign. In the planner, a negative one is not
+/// necessarily a system column.
 #[test]
 fn the_planner_does_not_classify_attributes_by_their_sign() {
     let compares = |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read(path).contains(form));
@@ -462,7 +467,8 @@ fn the_planner_does_not_classify_attributes_by_their_sign() {
     assert!(found.is_empty(), "match on AttributeKind: {found:?}");
 }
 
-/// Duplicate implementations of these checks have diverged in the past, and caused wrong results.
+/// Checks that the properties of functions and errors are each defined in one place. Duplicate implementations have
+/// diverged in the past, and caused wrong results.
 #[test]
 fn function_and_error_properties_are_defined_in_one_place() {
     const FUNCTIONS: &str = "engine/catalog/src/function_properties.rs";

@@ -23,14 +23,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long samples stay in memory.
+/// How long the per-second activity samples stay in memory.
 const RECENT_S: u64 = 7 * 60;
 /// The time after which a sample is assumed to have reached all instances.
 pub const PROPAGATION_DELAY_S: u64 = 2;
-/// No more samples are added to a [`HistoryUpdate`] once it has reached this size.
+/// The target size of a [`HistoryUpdate`]. No more samples are added once it is reached.
 const MAX_UPDATE_BYTES: usize = 256 << 10;
 
-/// Identifies a stored text: a statement and the hash of one of its plans, or `None` for the statement's SQL text.
+/// Identifies a stored SQL text or plan text. It has the statement's key, and either the hash of one of its plans or
+/// `None` for the SQL text.
 pub type TextKey = (StatementKey, Option<u32>);
 
 /// The instance that produced a sample: its name and start time.
@@ -45,16 +46,16 @@ pub struct SecondSample {
     pub source: SampleSource,
     /// The activity during this second.
     pub summary: Summary,
-    /// The texts of the sample's statements and plans, except those already included in a sample of the last minute.
+    /// The SQL and plan texts of the sample's statements, except those already included in a sample of the last minute.
     pub texts: Vec<(TextKey, String)>,
 }
 
 /// The message that a reader and the writer exchange, in both directions, to synchronize their recent history.
 #[derive(Default, Serialize, Deserialize)]
 pub struct HistoryUpdate {
-    /// For each source, the time of the newest sample that the sender has.
+    /// For each instance, the time of its newest sample that the sender has.
     known: Vec<(SampleSource, u64)>,
-    /// [`SecondSample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
+    /// The [`ActivitySample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
     seconds: Vec<String>,
     /// A digest of the sender's recent events. Release 0.5.0 does not send it.
     #[serde(default)]
@@ -64,7 +65,8 @@ pub struct HistoryUpdate {
     events: Vec<String>,
 }
 
-/// One instance's access to the history.
+/// The cluster's load history and events, as seen by one instance: the recent samples in memory, and the summaries
+/// stored in the volume.
 pub struct History {
     recent: Mutex<BTreeMap<(u64, SampleSource), Arc<SecondSample>>>,
     pages: Box<dyn HistoryPages>,

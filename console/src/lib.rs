@@ -50,21 +50,21 @@ const FILES: &[(&str, &str, &str)] = &[
 #[derive(Debug, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub enum Operation {
-    /// `ctl status`.
+    /// Reports the cluster's status, like `redoubt ctl status`.
     Status,
-    /// `ctl backup list`.
+    /// Lists the backups, like `redoubt ctl backup list`.
     Backups,
-    /// `ctl failover`.
+    /// Makes a reader the writer, like `redoubt ctl failover`.
     Failover {
-        /// The reader's number.
+        /// The number of the reader that becomes the writer.
         to: u16,
     },
-    /// `ctl snapshot create`.
+    /// Creates a snapshot, like `redoubt ctl snapshot create`.
     Snapshot {
         /// The snapshot's name.
         name: String,
     },
-    /// `ctl clone`.
+    /// Creates a clone, like `redoubt ctl clone`.
     Clone {
         /// The clone's data directory.
         directory: String,

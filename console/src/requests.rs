@@ -24,12 +24,13 @@ const ABOUT: &str = "
         current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
         current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
 
-/// A privilege: the column of [`ABOUT`] that tests for it, and a description of who has it, for error messages.
+/// A privilege: the column of [`SESSION_INFO_SQL`] that tests for it, and a description of who has it, for error
+/// messages.
 type RequiredPrivilege = (&'static str, &'static str);
 const MONITOR: RequiredPrivilege = ("may_monitor", "a member of pg_monitor");
 const OPERATOR: RequiredPrivilege = ("may_operate", "a superuser");
 
-/// Selects the roles whose statements the current user may see, by the same rule as `pg_stat_activity`.
+/// The query for the roles whose statements the current user may see, by the same rule as `pg_stat_activity`.
 const VIEWER: &str = "
     SELECT sees_all, (SELECT json_object_agg(oid, datname) FROM pg_database) AS databases,
         (SELECT json_object_agg(oid, rolname) FROM pg_roles WHERE sees_all OR pg_has_role(oid, 'USAGE')) AS roles
@@ -57,8 +58,8 @@ const SESSIONS: &str = "
     FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
     WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
 
-/// Cancels a statement. It matches on `query_start` because the session may have started another statement while the
-/// user was confirming.
+/// The query that cancels a statement. It matches on `query_start` because the session may have started another
+/// statement while the user was confirming.
 const CANCEL: &str =
     "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2";
 

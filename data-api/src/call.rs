@@ -11,8 +11,8 @@ const MAX_SQL_CHARS: usize = 65_536;
 
 pub(crate) type BoundParameters = Vec<(Oid, Option<String>)>;
 
-/// A request body, with the fields of all five operations. The two ARNs are ignored, because the port identifies the
-/// cluster and the access key identifies the role.
+/// The body of a Data API request, with the fields of all five operations. The resource ARN and secret ARN are ignored,
+/// because the port identifies the cluster and the access key identifies the role.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Call {
@@ -81,15 +81,15 @@ enum Field {
     IsNull(bool),
     BooleanValue(bool),
     LongValue(i64),
-    /// The number's original text, left for the engine to parse because its parser rounds correctly. NaN and the
-    /// infinities are strings.
+    /// A floating-point parameter, as its original JSON text. It is left for the engine to parse, because that parser
+    /// rounds correctly. NaN and the infinities are strings.
     DoubleValue(Box<serde_json::value::RawValue>),
     StringValue(String),
     BlobValue(String),
     ArrayValue(serde::de::IgnoredAny),
 }
 
-/// A statement with `$1` in place of `:name`.
+/// A SQL statement whose `:name` parameters have been rewritten to `$1`, `$2` and so on.
 #[derive(Default)]
 pub(crate) struct Statement {
     pub sql: String,

@@ -169,8 +169,8 @@ impl Handle {
         self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.tag)).await
     }
 
-    /// Runs one call. At its timeout the call is cancelled, unless `continue_after_timeout` is set. A call that commits
-    /// despite the cancel request reports success.
+    /// Runs one API call in the session. At its timeout the call is cancelled, unless `continue_after_timeout` is set.
+    /// A call that commits despite the cancel request reports success.
     pub(crate) async fn run<T: Send + 'static>(
         self: Arc<Self>,
         continue_after_timeout: bool,

@@ -13,7 +13,7 @@ const MAX_SKEW_S: i64 = 300;
 /// The signature fields of a request, not yet verified.
 pub(crate) struct Signature<'a> {
     pub key_id: &'a str,
-    /// `DAY/REGION/rds-data/aws4_request`.
+    /// The credential scope, in the form `DAY/REGION/rds-data/aws4_request`.
     scope: &'a str,
     time: &'a str,
     signed_headers: &'a str,

@@ -58,7 +58,7 @@ use std::collections::BTreeMap;
     rule("!has(self.snapshots) || has(self.archive)", "snapshots need an archive"),
 ]))]
 pub struct ClusterSpec {
-    /// The server's image. Without it, the cluster follows the chart's `serverImage`.
+    /// The server's container image. Defaults to the Helm chart's `serverImage`.
     pub image: Option<String>,
     /// Secrets for pulling the image.
     #[serde(default)]
@@ -69,23 +69,23 @@ pub struct ClusterSpec {
     /// Permits changes that stop the cluster: a new major version, or an image with other formats.
     #[serde(default)]
     pub allow_downtime: bool,
-    /// Instances beside the writer.
+    /// The number of read-only instances in addition to the writer.
     #[serde(default = "number::<1>")]
     #[schemars(range(min = 0, max = 15))]
     pub readers: i32,
-    /// Copies of the data, each on a storage node. It cannot change.
+    /// The number of copies of the data, each on its own storage node. It cannot be changed later.
     #[serde(default = "number::<6>")]
     #[schemars(extend("enum" = [1, 3, 6]))]
     pub copies: i32,
     /// Values of `topology.kubernetes.io/zone` for the storage nodes; by default the first three. `[]` ignores zones.
     pub zones: Option<Vec<String>>,
-    /// The members' volumes.
+    /// The persistent volumes of the storage nodes and instances.
     pub storage: Storage,
-    /// The pods of storage nodes.
+    /// Resources and scheduling for the pods of the storage nodes.
     pub nodes: Option<Scheduling>,
-    /// The pods of the writer and the readers.
+    /// Resources and scheduling for the pods of the writer and the readers.
     pub instances: Option<Scheduling>,
-    /// A profile that allows io_uring, as a path below the kubelet's seccomp directory.
+    /// A seccomp profile that allows io_uring, as a path below the kubelet's seccomp directory.
     pub seccomp_profile: Option<String>,
     /// Settings of `postgresql.conf`.
     #[serde(default)]
@@ -93,23 +93,23 @@ pub struct ClusterSpec {
     /// Lines of `pg_hba.conf`. By default every role may connect with its password.
     #[serde(default = "password_for_all")]
     pub access_rules: Vec<String>,
-    /// Where the continuous backup goes. The cluster gets a folder of its own there.
+    /// The location of the continuous backup. The cluster gets its own folder there.
     pub archive: Option<Archive>,
-    /// Snapshots on a schedule.
+    /// A schedule for taking snapshots.
     pub snapshots: Option<Schedule>,
     /// A Secret whose entry `keys` has the master keys of encryption at rest, one on each line.
     pub encryption_secret: Option<String>,
     /// A Secret with `tls.crt` and `tls.key`, for clients' connections.
     pub tls_secret: Option<String>,
-    /// Roles to create and keep so. One that leaves the list is not dropped.
+    /// Roles to create and keep as specified. A role that is removed from the list is not dropped.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub roles: Vec<Role>,
-    /// Databases to create. One that leaves the list is not dropped.
+    /// Databases to create. A database that is removed from the list is not dropped.
     #[serde(default = "app_database")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub databases: Vec<Database>,
-    /// Where the first data come from.
+    /// The source of the cluster's initial data.
     pub source: Option<Source>,
     /// What is deleted with the Cluster: nothing that holds data, its volumes, or its volumes and its archive.
     #[serde(default)]
@@ -119,25 +119,25 @@ pub struct ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
-    /// Of each storage node's volume. It can grow if the class allows that.
+    /// The size of each storage node's volume. It can be increased if the storage class allows that.
     #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
     pub size: String,
-    /// Of each instance's volume, which holds caches and temporary files.
+    /// The size of each instance's volume, which holds caches and temporary files.
     #[serde(default = "instance_size")]
     #[schemars(length(max = 32), extend("x-kubernetes-validations" = [size_rule()]))]
     pub instance_size: String,
-    /// It cannot change.
+    /// The StorageClass of the volumes. It cannot be changed later.
     pub storage_class_name: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Scheduling {
-    /// As in a container.
+    /// CPU and memory requests and limits, as in a container spec.
     pub resources: Resources,
-    /// As in a pod.
+    /// The pods' node selector, as in a pod spec.
     pub node_selector: BTreeMap<String, String>,
-    /// As in a pod.
+    /// The pods' tolerations, as in a pod spec.
     pub tolerations: Vec<Toleration>,
 }
 
@@ -156,7 +156,7 @@ pub struct Scalar(#[schemars(with = "IntOrString")] Value);
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [rule("has(self.url) != has(self.claim)", "give either url or claim")]))]
 pub struct Archive {
-    /// `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`.
+    /// The archive's URL: `s3://BUCKET/PREFIX?region=NAME`, or with `endpoint=URL`.
     #[schemars(pattern(r"^s3://[^\s?]+\?\S+$"))]
     pub url: Option<String>,
     /// A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
@@ -167,9 +167,9 @@ pub struct Archive {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Schedule {
-    /// Five fields as in cron, in UTC.
+    /// When to take snapshots: a five-field cron expression, in UTC.
     pub schedule: String,
-    /// How many of the scheduled snapshots stay.
+    /// How many of the scheduled snapshots are kept.
     #[serde(default = "number::<7>")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep: i32,
@@ -178,23 +178,23 @@ pub struct Schedule {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Role {
-    /// A role that can log in gets the Secret `CLUSTER-NAME`, with `-` for `_`.
+    /// The role's name. A role that can log in gets a Secret named `CLUSTER-NAME`, with each `_` replaced by `-`.
     #[schemars(pattern(ROLE_NAME))]
     pub name: String,
     /// A Secret with the entry `password`. Without it, a password is generated.
     pub password_secret: Option<String>,
-    /// True by default.
+    /// Whether the role can log in. True by default.
     pub login: Option<bool>,
-    /// CREATEDB. Like the other attributes, it is left as it is unless it is given.
+    /// The role's CREATEDB attribute. Like the other attributes, it is not changed unless it is set here.
     pub create_database: Option<bool>,
-    /// CREATEROLE.
+    /// The role's CREATEROLE attribute.
     pub create_role: Option<bool>,
-    /// REPLICATION.
+    /// The role's REPLICATION attribute.
     pub replication: Option<bool>,
-    /// CONNECTION LIMIT; -1 is none.
+    /// The role's CONNECTION LIMIT; -1 means no limit.
     #[schemars(range(min = -1, max = 1_000_000))]
     pub connection_limit: Option<i32>,
-    /// Roles that are granted to it. One that leaves the list is revoked.
+    /// The roles that this role is a member of. A membership that is removed from the list is revoked.
     #[serde(default)]
     #[schemars(inner(pattern(SQL_NAME)))]
     pub member_of: Vec<String>,
@@ -204,10 +204,10 @@ pub struct Role {
 pub struct Database {
     #[schemars(pattern(SQL_NAME))]
     pub name: String,
-    /// It is created with a login unless `roles` lists it.
+    /// The role that owns the database. Unless `roles` lists it, it is created as a role that can log in.
     #[schemars(pattern(ROLE_NAME))]
     pub owner: String,
-    /// Extensions to create in it.
+    /// The extensions to create in the database.
     #[serde(default)]
     #[schemars(inner(pattern(SQL_NAME)))]
     pub extensions: Vec<String>,
@@ -216,11 +216,11 @@ pub struct Database {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Source {
-    /// Copies a moment of an archive.
+    /// Restores the data from an archive, as of a point in time.
     Restore(Origin),
-    /// Starts from such a moment without writing its pages to the storage nodes.
+    /// Starts from a point in time in an archive, without first writing its pages to the storage nodes.
     Clone(Origin),
-    /// Copies a database of a running PostgreSQL, and follows it.
+    /// Copies a database from a running PostgreSQL server, and replicates its later changes.
     Import(Import),
 }
 
@@ -235,24 +235,24 @@ pub enum Source {
     ),
 ]))]
 pub struct Origin {
-    /// A Cluster of this namespace, also one that was deleted with `Retain`.
+    /// The Cluster in this namespace whose archive is read. It may have been deleted with the policy `Retain`.
     pub cluster: Option<String>,
-    /// Any other archive.
+    /// The archive to read, if it is not that of a Cluster in this namespace.
     pub archive: Option<Archive>,
     /// The folder within `archive`, as in its Cluster's `status.archiveFolder`.
     pub folder: Option<String>,
-    /// A time with its offset from UTC. Without a target, the newest archived moment is taken.
+    /// The time to restore to, with its offset from UTC. Without any target, the newest archived state is used.
     pub time: Option<String>,
-    /// A position, as `pg_current_wal_lsn()` gives it.
+    /// The LSN to restore to, as `pg_current_wal_lsn()` returns it.
     pub lsn: Option<String>,
-    /// A name given to `pg_create_restore_point()`.
+    /// The restore point to restore to, as named in `pg_create_restore_point()`.
     pub restore_point: Option<String>,
-    /// A snapshot's name.
+    /// The name of the snapshot to restore.
     pub snapshot: Option<String>,
-    /// Has a clone copy the shared pages, after which it no longer needs its source.
+    /// Makes a clone copy the pages that it shares with its source, after which it no longer needs the source.
     #[serde(default)]
     pub detach: bool,
-    /// Has a clone read the shared pages from the archive, and not copy them first.
+    /// Makes a clone read the shared pages from the archive when they are needed, instead of copying them first.
     #[serde(default)]
     pub on_demand: bool,
 }
@@ -260,15 +260,15 @@ pub struct Origin {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Import {
-    /// A Secret whose entry `uri` leads to the database to move.
+    /// A Secret whose entry `uri` is the connection URI of the database to import.
     pub uri_secret: String,
-    /// Its name here.
+    /// The name of the imported database in this cluster.
     #[schemars(pattern(SQL_NAME))]
     pub database: String,
     /// Objects to leave out, as for `redoubt import --exclude`.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Finishes the move. Stop the source's writers first.
+    /// Finishes the import. Stop all writes to the source first.
     #[serde(default)]
     pub cutover: bool,
 }
@@ -284,17 +284,17 @@ pub enum DeletionPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
-    /// Accepted, Ready, Settled and, where they apply, Archiving and Imported.
+    /// The cluster's conditions: Accepted, Ready, Settled and, where they apply, Archiving and Imported.
     #[serde(default)]
     pub conditions: Vec<Condition>,
     /// The writer's pod.
     pub writer: Option<String>,
-    /// Readers that serve.
+    /// The number of readers that are serving.
     #[serde(default)]
     pub readers: i32,
-    /// Selects their pods.
+    /// The label selector for the readers' pods.
     pub reader_selector: Option<String>,
-    /// Storage nodes that have caught up, of all.
+    /// How many storage nodes have caught up, out of the total.
     pub copies: Option<String>,
     /// The writer's image.
     pub image: Option<String>,
@@ -304,7 +304,7 @@ pub struct ClusterStatus {
     pub archive_folder: Option<String>,
 }
 
-/// What to keep.
+/// The specification of a Snapshot: which cluster to take it of.
 #[derive(CustomResource, Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[kube(group = "redoubt.dev", version = "v1alpha1", kind = "Snapshot", namespaced, status = "SnapshotStatus")]
 #[kube(
@@ -336,16 +336,16 @@ pub struct SnapshotSpec {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotStatus {
-    /// Ready.
+    /// The snapshot's conditions. The only one is Ready.
     #[serde(default)]
     pub conditions: Vec<Condition>,
-    /// The moment that is kept.
+    /// The point in time that the snapshot preserves.
     pub time: Option<String>,
-    /// Its position in the log.
+    /// The snapshot's LSN.
     pub lsn: Option<String>,
-    /// The size of the archived objects that it needs.
+    /// The size of the archived objects that the snapshot needs.
     pub bytes: Option<i64>,
-    /// The archive that has it.
+    /// The location of the archive that contains the snapshot.
     pub location: Option<String>,
 }
 

@@ -12,8 +12,8 @@ use serde::Deserialize;
 pub struct DesiredState {
     pub copies: usize,
     pub readers: usize,
-    /// Whether the first instance has yet to fill the volume from an archive. A second instance would create an empty
-    /// volume.
+    /// Whether the first instance has yet to fill the volume from an archive. Until then no second instance may start,
+    /// because it would create an empty volume.
     pub is_restoring: bool,
 }
 
@@ -59,7 +59,7 @@ pub enum Health {
     Unknown,
     /// The server is running, but is known not to be serving yet.
     Behind,
-    /// A node that has caught up, or an instance that is ready in its role.
+    /// The pod is serving: it is a node that has caught up, or an instance that is ready in its role.
     Serving,
 }
 
@@ -75,9 +75,9 @@ pub enum Revision {
 pub enum Claim {
     Absent,
     Present,
-    /// The claim's volume no longer exists.
+    /// The PersistentVolumeClaim's volume no longer exists.
     Lost,
-    /// The claim has been deleted, and will disappear with its data as soon as its pod does.
+    /// The PersistentVolumeClaim has been deleted, and will disappear with its data as soon as its pod does.
     Terminating,
 }
 
@@ -173,8 +173,8 @@ impl PodSlot {
     }
 }
 
-/// Stops all members (rule 7) unless that would break rule 5, given that a deleted claim disappears as soon as its pod
-/// stops.
+/// Returns the decision to stop all members, as incompatible data formats require (README, rule 7). A deleted claim
+/// disappears as soon as its pod stops, so nodes are not stopped if that would lose too many copies (rule 5).
 fn stop_all(wanted: DesiredState, observed: &ObservedState) -> Decision {
     let kept = observed.slots_of_kind(Kind::Node).filter(|seat| seat.claim == Claim::Present).count();
     let doomed = observed
@@ -219,7 +219,8 @@ fn replace_non_serving(wanted: DesiredState, observed: &ObservedState) -> Option
     })
 }
 
-/// Replaces a member once a newer member has joined under its pod's name (rule 6).
+/// Returns the step that replaces an old cluster member once a newer member has joined under its pod's name (README,
+/// rule 6).
 fn repair_membership(observed: &ObservedState) -> Option<Step> {
     let members = observed.members.as_deref()?;
     let has_volume = members.iter().any(|member| member.state == Some(NodeState::Active));
@@ -236,8 +237,8 @@ fn repair_membership(observed: &ObservedState) -> Option<Step> {
     })
 }
 
-/// Removes instances that were scaled down. The claim is deleted before the member is removed, because a removed
-/// member's directory could never start again.
+/// Returns the step that removes an instance that was scaled down. Its PersistentVolumeClaim is deleted before the
+/// member is removed, because a removed member's directory could never start again.
 fn retire_instances(observed: &ObservedState, replicas: usize) -> Option<Step> {
     observed.writer()?;
     let mut empty =

@@ -158,8 +158,8 @@ impl Namespace {
         }
     }
 
-    /// Creates a task's pod if it does not exist. Returns its termination message once it has succeeded, and an error
-    /// until then.
+    /// Runs a one-off command in a pod, creating the pod if it does not exist. Returns its termination message once it
+    /// has succeeded, and an error until then.
     pub async fn run_task(&self, task: &Value) -> Result<String> {
         let name = task["metadata"]["name"].as_str().unwrap_or_default();
         let running = || Error::Waiting(format!("waiting for the pod {name}"));

@@ -212,7 +212,8 @@ impl Manifests<'_> {
         object
     }
 
-    /// Returns an object without an owner, which is kept for as long as the volumes are.
+    /// Returns a Kubernetes object without an owner reference, so that it is kept for as long as the cluster's volumes
+    /// are.
     fn retained(&self, api_version: &str, kind: &str, suffix: &str, mut object: Value) -> Value {
         (object["apiVersion"], object["kind"]) = (json!(api_version), json!(kind));
         let labels = json!({ CLUSTER: self.cluster.name_any(), MANAGED_BY: MANAGER });

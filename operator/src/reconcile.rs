@@ -45,7 +45,8 @@ struct ReconcilePass<'a> {
     cluster: &'a Cluster,
     cache: &'a mut ReconcileCache,
     record: ClusterRecord,
-    /// The record as stored in the ConfigMap, with its resource version. `None` until a first spec is accepted.
+    /// The operator's persistent record of the cluster as stored in the ConfigMap, with its resource version. `None`
+    /// until a first spec is accepted.
     stored: Option<(ClusterRecord, Option<String>)>,
     view: ClusterView,
 }
@@ -128,7 +129,8 @@ impl ReconcilePass<'_> {
         pod.ok_or_else(|| Error::Waiting("waiting for a member to answer".into()))
     }
 
-    /// Writes the record to the ConfigMap if it has changed. Fails if another operator has written it in the meantime.
+    /// Writes the operator's record of the cluster to its ConfigMap if it has changed. Fails if another operator has
+    /// written it in the meantime.
     async fn save(&mut self) -> Result {
         if self.stored.as_ref().is_none_or(|(stored, _)| *stored != self.record) {
             let mut state = self.manifests().state();

@@ -33,7 +33,7 @@ pub struct ClusterRecord {
 pub struct Progress {
     /// Whether the cluster's metadata has been created.
     pub is_initialized: bool,
-    /// Whether the cluster is known to have the configuration files of the accepted spec.
+    /// Whether the cluster is known to have received the configuration files of the accepted spec.
     pub is_published: bool,
     /// The PostgreSQL major version that a writer last reported.
     pub postgres_version: Option<i32>,
@@ -44,13 +44,14 @@ pub struct Progress {
     /// The owner that the spec last named for each database. An owner set by an import or a user stays until the spec
     /// names a different one.
     pub owners: BTreeMap<String, String>,
-    /// The published settings that take effect only at a restart.
+    /// The settings sent to the cluster that take effect only at a restart.
     pub start_settings: Option<BTreeMap<String, String>>,
-    /// How many times `start_settings` has changed. This is part of the pods' revision.
+    /// How many times `start_settings` has changed. This is part of the pods' revision, so that each change restarts
+    /// them.
     pub restarts: u32,
     /// The digests of the Secrets in use, keyed by purpose.
     pub secrets: BTreeMap<String, String>,
-    /// The name of the snapshot or hold that the server has created for a clone in its source's archive.
+    /// The name of the snapshot or retention hold that the server has created for a clone in its source's archive.
     pub origin_snapshot: Option<String>,
     pub import: ImportStage,
     /// The time up to which scheduled snapshots have been handled, in seconds since the Unix epoch.
@@ -86,9 +87,9 @@ impl ClusterRecord {
         Self::new(cluster.spec.clone(), folder)
     }
 
-    /// Whether this Cluster owns the data and may delete it. Data left by an earlier Cluster of the same name is not
-    /// owned until a spec is accepted for it. Nor is the data of a record that was copied from another namespace, which
-    /// refers to the original's archive.
+    /// Whether this Cluster owns the recorded data and may delete it. Data left by an earlier Cluster of the same name
+    /// is not owned until a spec is accepted for it. A record that was copied from another namespace does not own its
+    /// data either, because it refers to the original's archive.
     pub fn belongs_to(&self, cluster: &Cluster) -> bool {
         self.cluster_uid == cluster.uid() && self.archive_folder.starts_with(&folder_prefix(cluster))
     }

@@ -89,8 +89,8 @@ pub fn check_change(record: &ClusterRecord, new: &ClusterSpec) -> Result {
     Ok(())
 }
 
-/// Checks `copies` against the number of existing node claims. If the record was lost, only these claims show how many
-/// copies there are.
+/// Checks `copies` against the number of the storage nodes' existing PersistentVolumeClaims. If the operator's record
+/// was lost, only these claims show how many copies there are.
 pub fn check_found_claims(count: usize, spec: &ClusterSpec) -> Result {
     refuse_if(
         count > spec.copies as usize,

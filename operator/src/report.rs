@@ -5,8 +5,8 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The minimum age of a sample before it is used. The writer considers an unresponsive node connected for four seconds,
-/// so a younger report may describe the node's previous process.
+/// How old a sample of the cluster's status must be before it is used. The writer considers an unresponsive node
+/// connected for four seconds, so a younger report may describe the node's previous process.
 const SAMPLE_AGE: Duration = Duration::from_secs(5);
 
 /// The parts of `redoubt ctl status --json` that the operator reads.

@@ -33,7 +33,8 @@ fn the_manual_names_every_field_of_a_cluster() {
     }
 }
 
-/// `make test-kubernetes` also checks that a running writer exports these metrics.
+/// Checks that the server has every metric that the dashboard shows. `make test-kubernetes` also checks that a running
+/// writer exports them.
 #[test]
 fn the_dashboard_shows_metrics_that_the_server_has() {
     let dashboard: Value = serde_json::from_str(&read("chart/files/dashboard.json")).unwrap();

@@ -34,7 +34,8 @@ pub(crate) struct BackupListing {
     #[serde(default)]
     pub(crate) holds: Vec<RetentionHold>,
     pub(crate) archiver: Option<ArchiverStatus>,
-    /// Why the archive is missing commits of its cluster, if it is known to.
+    /// A warning that the archive is missing some of its cluster's commits, with the reason. `None` if no commits are
+    /// known to be missing.
     pub(crate) warning: Option<String>,
 }
 
@@ -68,8 +69,8 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
 }
 
-/// A retention hold, which keeps the objects that an on-demand clone needs from expiring. Once the clone has been
-/// created, `clone` identifies it by host and directory, or by cluster.
+/// A retention hold, which keeps the archive objects that an on-demand clone needs from expiring. Once the clone has
+/// been created, `clone` names its host and directory, or its cluster.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RetentionHold {
     pub(crate) id: i64,
@@ -86,18 +87,20 @@ pub(crate) struct VerificationReport {
     pub(crate) problems: Vec<String>,
     /// The objects that could not be read, each with the reason.
     pub(crate) unverified: Vec<String>,
-    /// Same as the `warning` of [`BackupListing`].
+    /// A warning that the archive is missing some of its cluster's commits, with the reason. `None` if no commits are
+    /// known to be missing.
     pub(crate) warning: Option<String>,
 }
 
-/// Makes the running cluster take a base backup. Returns the LSN up to which it has archived by then.
+/// Makes the running cluster take a base backup. Returns the LSN up to which the log is archived when the backup is
+/// complete.
 pub(crate) fn create(place: &str, is_full: bool) -> Result<PgLsn> {
     request_archiver(place, if is_full { &ArchiveRequest::FullBase } else { &ArchiveRequest::Base })
         .map(PgLsn)
 }
 
-/// Declares the running cluster the primary of its archive folder, after a copy of the cluster has also claimed that
-/// folder.
+/// Makes the running cluster the owner of its archive folder again. This is needed when a copy of the cluster has also
+/// started to archive to that folder.
 pub(crate) fn claim_archive(place: &str) -> Result<PgLsn> {
     request_archiver(place, &ArchiveRequest::Claim).map(PgLsn)
 }
@@ -162,7 +165,8 @@ pub(crate) fn destroy(place: &str) -> Result<bool> {
     )?)
 }
 
-/// Releases a retention hold on the archive or on one of its snapshots.
+/// Releases the retention hold `id`, which may be on the archive or on one of its snapshots. A retention hold keeps the
+/// objects that a clone needs from expiring.
 pub(crate) fn release_hold(place: &str, id: i64) -> Result<()> {
     let archive = archiving::open(place, CatalogSource::Store)?;
     let mut is_released = archive.release_hold(Time(id))?;

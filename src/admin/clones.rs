@@ -8,7 +8,8 @@ use crate::error::{Error, Result};
 use std::path::Path;
 use std::thread;
 
-/// Detaches the clone in `dir`. Returns once its volume has its own copy of every page.
+/// Makes the clone in `dir` independent of its parent's data. Returns once the clone's volume has its own copy of every
+/// page.
 pub(crate) fn detach(dir: &Path) -> Result<()> {
     let directory = DataDirectory::read(dir)?;
     if Status::query(&directory)?.standby.is_some() {

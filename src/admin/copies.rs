@@ -11,8 +11,8 @@ use std::path::Path;
 
 /// The number of pages in one request that reads or writes page images.
 const IMAGE_BATCH_SIZE: usize = 64;
-/// The number of pages in one request for the relations that they belong to. Each such request reads the catalogs of
-/// all databases.
+/// The number of pages in one request that looks up which relation each page belongs to. Each such request reads the
+/// catalogs of all databases.
 const OWNER_BATCH_SIZE: usize = 16_384;
 
 /// Compares the copies of every page of the volume. `dir` may be any member's data directory. Returns `None` for a

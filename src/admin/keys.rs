@@ -11,12 +11,13 @@ use std::path::Path;
 
 /// The IDs of the master keys that a data directory needs.
 pub(crate) struct KeyStatus {
-    /// The master key that encrypts the directory's data key.
+    /// The ID of the master key that encrypts the directory's data key.
     pub(crate) data_key_master: String,
-    /// The master keys of the objects that a clone or a standby has taken from an archive. Key rotation does not change
-    /// them.
+    /// The IDs of the master keys that encrypt the objects which a clone or a standby has taken from an archive. Key
+    /// rotation does not re-encrypt those objects.
     pub(crate) origin: BTreeSet<String>,
-    /// The master keys of the directory's archive. `None` if the archive is not on this machine and so was not read.
+    /// The IDs of the master keys that encrypt the directory's archive. `None` if the archive is not on this machine
+    /// and so was not read.
     pub(crate) archive: Option<BTreeSet<String>>,
     pub(crate) is_standby: bool,
 }
@@ -41,8 +42,8 @@ impl KeyStatus {
     }
 }
 
-/// Re-encrypts a directory's data key with the first master key. Members that join its cluster need that key from now
-/// on.
+/// Re-encrypts a directory's data key with the first of the configured master keys. From then on, members that join the
+/// cluster need that master key.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyStatus> {
     encryption::rotate(dir)?;
     SharedConfig::for_directory(dir)?.synchronise(SyncScope::Receive)?;

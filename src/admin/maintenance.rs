@@ -20,8 +20,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
-/// The timeout for the startup dry run of one instance of a multi-machine cluster. That machine may hang, and the
-/// operation can proceed without it.
+/// The timeout for an instance of a multi-machine cluster to check, in a dry run, that it could restart. The instance's
+/// machine may hang, and the maintenance operation can proceed without its response.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rewinds a cluster to `target`, or undoes an earlier backtrack. `overrides` are settings for the storage nodes.
@@ -106,8 +106,8 @@ impl Maintenance {
     }
 }
 
-/// Returns the PID of a server that is still waiting to start since an earlier attempt. Such a server has no socket,
-/// and no instance in the metadata store.
+/// Returns the PID of a server that is still waiting to start because an earlier maintenance command did not finish.
+/// Such a server has no socket, and no instance in the metadata store.
 fn waiting_server_pid(dir: &Path) -> Option<u32> {
     let server =
         process_discovery::processes(dir).into_iter().find(|process| process.kind == ProcessKind::Server)?;
@@ -127,8 +127,8 @@ fn check_can_restart(dir: &Path, instance: Option<u16>) -> Result<()> {
     }
 }
 
-/// Waits for the cluster to restart, then returns `done`. The result is a success only if the cluster has a writer
-/// again.
+/// Waits for the cluster to restart, then returns `done`, the result of the maintenance work. Fails if the cluster does
+/// not get a writer again, even if the work succeeded.
 fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Result<T> {
     let restarted = wait_for_writer(dir, pid);
     if let (Err(_), Err(error)) = (&done, &restarted) {
@@ -137,8 +137,9 @@ fn finish_after_restart<T>(dir: &Path, pid: Option<u32>, done: Result<T>) -> Res
     done.and_then(|done| restarted.map(|()| done).context("the volume has been changed"))
 }
 
-/// Reserves the volume, which stops the instances on all machines, and runs `work`. If the outer result is an error,
-/// the instances stay stopped: they could not open a half-backtracked volume, and would retry forever.
+/// Reserves the volume for this command, which stops the instances on all machines, and runs `work`. If the outer
+/// result is an error, the instances stay stopped, because they could not open a half-backtracked volume and would
+/// retry forever.
 fn while_reserved<T>(
     directory: &DataDirectory,
     purpose: Purpose,

@@ -23,7 +23,7 @@ use redoubt_session::settings::{Parameter, Settings};
 use redoubt_version::PostgresVersion;
 use std::path::Path;
 
-/// The minimum estimate of the compressed bytes that an upgrade writes to the catalogs.
+/// A lower bound for the estimate of how many compressed bytes an upgrade writes to the catalogs.
 const MIN_CATALOG_WRITE_BYTES: u64 = 4 << 20;
 
 /// The result of an upgrade or of its check.
@@ -88,8 +88,8 @@ pub(crate) fn run(
     cluster.while_stopped(Purpose::Upgrade, check, work)
 }
 
-/// Returns whether the cluster's last archive can record the upgrade. An unreachable archive is an error, because
-/// standbys may be following it.
+/// Returns whether the cluster still has an archive in which the upgrade can be recorded. An unreachable archive is an
+/// error, because standbys may be following it.
 fn has_archive(place: &str, is_archiving_off: bool) -> Result<bool> {
     let dir = Path::new(place);
     let Some(folder) = location::last_folder(dir) else { return Ok(false) };
@@ -145,8 +145,8 @@ fn upgrade_catalogs(volume: &Volume, to: PostgresVersion) -> Result<Outcome> {
     })
 }
 
-/// Calls `change` if an upgrade is needed and possible. It runs with a session's stack size, which was enough for the
-/// definitions when they were created.
+/// Calls `change` to upgrade the catalogs, if an upgrade is needed and possible. `change` runs on a thread with a
+/// session's stack size, because that size was enough to process the stored object definitions when they were created.
 fn try_upgrade(
     to: PostgresVersion,
     prepared: &[String],

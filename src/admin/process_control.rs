@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Stops all processes of a directory, including those started by hand. Even if `waits` is false, it waits for each
-/// process that depends on one that is signalled later.
+/// Stops all processes of a data directory, including those started by hand. The processes are stopped in stages. Even
+/// if `waits` is false, this waits for every stage but the last, because earlier stages depend on later ones.
 pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration) -> Result<()> {
     let (mut processes, begun) = (find_processes(dir)?, Instant::now());
     leave_writer_to_server(dir, &mut processes);
@@ -47,8 +47,8 @@ pub(crate) fn stop(dir: &Path, is_immediate: bool, waits: bool, limit: Duration)
     Ok(())
 }
 
-/// Leaves it to `redoubt start` to stop a manually added instance that is now the writer. If that instance were stopped
-/// earlier, it would resign and expect a successor.
+/// If a manually added instance has become the writer, marks it as supervised, so that `redoubt start` stops it. If it
+/// were stopped earlier with the other added instances, it would step down and wait for a new writer to take over.
 fn leave_writer_to_server(dir: &Path, processes: &mut [Process]) {
     if processes.iter().any(|process| process.kind == ProcessKind::Server) {
         let writers = process_discovery::processes(&dir.join(MemberName::Writer.to_string()));

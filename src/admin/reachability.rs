@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the nodes that do not complete a handshake in time. A node's handshakes are done by the same threads that
-/// serve its segments.
+/// Returns the storage nodes that do not complete a handshake in time. This also detects a hung node, because the
+/// threads that serve a node's segments also perform its handshakes.
 pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>> {
     let cluster = directory.cluster()?;
     let own_node = cluster.machine.as_ref().filter(|machine| machine.is_node);
@@ -35,8 +35,8 @@ pub(crate) fn unreachable_nodes(directory: &DataDirectory) -> Result<Vec<NodeId>
     Ok(silent)
 }
 
-/// Node addresses with a wildcard source address. A command may run where the member's own address is not available,
-/// such as outside its container.
+/// Resolves storage node addresses, but connects from the wildcard address instead of the member's own address. A
+/// command may run where the member's address is not available, such as outside its container.
 struct WildcardSourceAddresses(Arc<Endpoints>);
 
 impl AddressDirectory for WildcardSourceAddresses {

@@ -70,7 +70,8 @@ impl Status {
         self.writer.as_ref().or(self.remote_writer.as_ref())
     }
 
-    /// Returns the changed settings that need a restart, by querying the writer or standby if it has responded.
+    /// Returns the changed settings that need a restart. It queries the writer or standby for them, and returns none if
+    /// that server did not report its status.
     pub(crate) fn pending_restart(&self, dir: &Path) -> Vec<String> {
         let has_server = self.any_writer().is_some() || self.standby.is_some();
         if has_server && !self.router_hangs { crate::cluster::pending_restart(dir) } else { Vec::new() }

@@ -25,9 +25,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The socket in the directory of a server without a router. A request to it makes the server restart.
+/// The name of the socket on which a server without a router accepts restart requests. It is in the server's directory.
 pub(crate) const RESTART_SOCKET: &str = "restart";
-/// The timeout for a running member to respond to a request that needs no work.
+/// The timeout for a running member to respond to a trivial request, such as `Describe`.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of an upgrade.
@@ -49,15 +49,17 @@ struct Upgrade<'a> {
     on_event: &'a dyn Fn(Event<'_>) -> Result<()>,
 }
 
-/// The formats of releases 0.3.0 to 0.5.0, whose members this binary can replace one by one.
+/// The format and protocol versions of releases 0.3.0 to 0.5.0. This binary can upgrade clusters of those releases one
+/// member at a time.
 const PREVIOUS_FORMATS: [&str; 3] = [
     "directory 4, catalog 3, storage protocol 3, instance protocol 3",
     "directory 5, catalog 4, storage protocol 3, instance protocol 3",
     "directory 6, catalog 5, storage protocol 3, instance protocol 3",
 ];
 
-/// Returns the formats of the clusters that this binary can join, one per line. Release 0.3.0 does not pass `all`, and
-/// expects only its own formats.
+/// Returns the format and protocol versions of the clusters that this binary can join, one set per line. Without `all`
+/// it returns only those of release 0.3.0, because that release does not pass `--all` and expects exactly its own
+/// versions.
 pub(crate) fn compatible_formats(all: bool) -> String {
     if all { format!("{}\n{}", formats(), PREVIOUS_FORMATS.join("\n")) } else { PREVIOUS_FORMATS[0].into() }
 }
@@ -122,8 +124,8 @@ fn describe(dir: &Path, instance: Option<u16>) -> Result<SupervisorInfo> {
     Recipient::Owner(instance).request(dir, &Request::Describe, Some(RESPONSE_TIMEOUT))
 }
 
-/// Returns the version of the binary installed for an instance. This requires a startup dry run, so once the supervisor
-/// is known to be running, the request has no timeout.
+/// Returns the version of the binary installed for an instance. The instance's supervisor does a startup dry run to
+/// respond, which can be slow. So this first checks that the supervisor is running, and then waits without a timeout.
 fn installed_version(dir: &Path, instance: Option<u16>) -> Result<String> {
     describe(dir, instance)?;
     Recipient::Owner(instance).request(dir, &Request::CheckBinary, None)
@@ -308,8 +310,8 @@ impl Upgrade<'_> {
         ))
     }
 
-    /// Waits until instance `old` has a role under a run ID other than `not`, and returns all members. If the cluster
-    /// has paused, all instances count as upgraded.
+    /// Waits until instance `old` has finished starting, and returns all members. `not` is the run ID of a process that
+    /// is being replaced, whose status is ignored. If the cluster has paused, all instances count as upgraded.
     fn wait_for_role(&self, old: &Member, not: Option<u64>) -> Result<Vec<Member>> {
         let is_back = |new: &Member| new.id == old.id && Some(new.run) != not && new.role != Role::Starting;
         let is_settled =
@@ -328,7 +330,7 @@ impl Upgrade<'_> {
     }
 }
 
-/// Returns the protection groups as the writer sees them. A paused cluster has none to wait for.
+/// Returns the status of the protection groups, as reported by the writer. The list is empty for a paused cluster.
 fn groups(dir: &Path) -> Option<Vec<GroupStatus>> {
     let Overview { instances, writer } = Overview::fetch(dir).ok()?;
     instances.filter(Vec::is_empty).map(|_| Vec::new()).or(writer.map(|writer| writer.groups))

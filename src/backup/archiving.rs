@@ -35,32 +35,32 @@ pub(crate) const ENGINE_EPOCH: Time = Time(946_684_800_000_000);
 pub(crate) const BEHIND_FILE: &str = "archive_behind";
 /// The delay after which a paused cluster whose archive is behind starts a writer to retry archiving.
 const WAKE_AFTER: Duration = Duration::from_secs(15);
-/// At most the storage nodes' log size divided by this number may be pinned. Six nodes may share one log, and small
-/// commits leave its blocks half empty.
+/// Limits how much unarchived log the storage nodes must retain: at most their log size divided by this number. The
+/// divisor is large because six nodes may share one log, and small commits leave its blocks half empty.
 const PINNED_LOG_DIVISOR: usize = 32;
 /// The socket on which commands reach the archiver, whichever process is the writer.
 pub(crate) const SOCKET: &str = "archiver";
 /// How often a session that is waiting for the archiver checks for cancellation.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// An instance's report that it cannot see the archive expires after this time unless repeated. The instance is then
-/// assumed to have left the cluster.
+/// How long an instance's report that it cannot see the archive stays valid. If the report is not repeated in this
+/// time, the instance is assumed to have left the cluster.
 const VISIBILITY_REPORT_TTL: Duration = Duration::from_secs(120);
 
 /// This process's archiver, if any. It is global because a process may become the writer long after it has started
 /// serving `ctl` and `/metrics`.
 static RUNNING_ARCHIVER: Mutex<Option<Arc<RunningArchiver>>> = Mutex::new(None);
-/// Pins the unarchived log from the time the volume is opened until the process exits, because a stopping writer still
-/// sends its read floor to the nodes.
+/// The pin that makes the storage nodes retain the log that is not yet archived. It is held from the time the volume is
+/// opened until the process exits, because a stopping writer still sends its read floor to the nodes.
 static LOG_PIN: Mutex<Option<LogPin>> = Mutex::new(None);
 
 /// A request to the archiver's socket.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum ArchiverSocketRequest {
     Drill,
-    /// Requests the name of the newest log object. No other archive, and no older copy of this one, contains that
-    /// object.
+    /// Requests the name of the archive's newest log object. The name identifies the current archive: no other archive,
+    /// and no older copy of this one, contains that object.
     NewestObject,
-    /// Reports whether an instance can see the newest log object.
+    /// Reports whether an instance can see the archive's newest log object from its machine.
     View {
         instance: String,
         problem: Option<String>,
@@ -141,7 +141,7 @@ pub(crate) fn open(place: &str, source: CatalogSource) -> Result<Archive> {
     Ok(Archive::open(&location?, source)?)
 }
 
-/// Returns why the archive of `place` is missing commits of its cluster, if it is known to.
+/// Returns a warning, with the reason, if the archive of `place` is known to be missing some of its cluster's commits.
 pub(crate) fn missing_commits_warning(place: &str, archive: &Archive) -> Option<String> {
     let last = fs::read_to_string(Path::new(place).join(BEHIND_FILE))
         .ok()
@@ -166,8 +166,8 @@ pub(crate) fn needs_writer(directory: &Path) -> bool {
     left.is_ok_and(|left| !left.elapsed().is_ok_and(|since| since < WAKE_AFTER))
 }
 
-/// Pins the log that earlier writers have not archived. A writer must call this before its engine raises the read
-/// floor.
+/// Makes the storage nodes retain the log that earlier writers have not archived. A writer must call this before its
+/// engine raises the read floor.
 pub(crate) fn pin_log(volume: &Volume, settings: &Settings) -> Result<()> {
     if settings.text(Parameter::ArchiveMode) != "off" {
         *LOG_PIN.lock().expect("nothing panics under it") = Some(new_pin(volume, settings)?);

@@ -19,7 +19,7 @@ use redoubt_page::{Lsn, PageId};
 use redoubt_session::settings::Settings;
 use std::path::Path;
 
-/// The scratch directory for the log before the target, sorted by page.
+/// The scratch directory in which the log records before the backtrack's target are sorted by page.
 const SCRATCH: &str = "backtrack.tmp";
 const DRY_RUN_SCRATCH: &str = "backtrack-rehearsal.tmp";
 
@@ -69,9 +69,11 @@ pub(crate) fn dry_run(place: &str, target: &RecoveryTarget, directory: &DataDire
     rehearsed
 }
 
-/// Reads the old images of the pages changed up to `end` (by default the end of the archive). Fails if there is not
-/// enough disk space to unpack and write them, unless `is_resumed`: a mere estimate must not prevent an interrupted
-/// backtrack from making the volume consistent again.
+/// Reads from the archive the images, as of `target`, of the pages that changed between `target` and `end` (by default
+/// the end of the archive).
+///
+/// Fails if there is not enough disk space to unpack and write them. With `is_resumed` that check is skipped, because
+/// it is only an estimate and must not prevent an interrupted backtrack from making the volume consistent again.
 fn read_old_images(
     place: &str,
     target: &RecoveryTarget,

@@ -20,9 +20,9 @@ use std::sync::Arc;
 pub(crate) enum SourceHistory {
     /// The volume is not a copy. If it was backtracked, its control page already records that.
     SameVolume,
-    /// The source was shut down cleanly at this LSN, and the new volume replaces it.
+    /// The source cluster was shut down cleanly at this LSN, and the new volume replaces it.
     Replaced(Lsn),
-    /// The source was shut down cleanly at this LSN, but may be started again.
+    /// The source cluster was shut down cleanly at this LSN, but may be started again.
     Stopped(Lsn),
     MayHaveAdvanced,
 }
@@ -38,8 +38,8 @@ impl SourceHistory {
     }
 }
 
-/// Opens a new or rewound volume as a start would, and records the branch. The volume must have all its pages, or have
-/// inherited them. This process switches to the volume's PostgreSQL version.
+/// Opens a new or rewound volume as a server start would, and records that its history has branched. All pages must be
+/// in the volume or readable from a clone's origin. This process switches to the volume's PostgreSQL version.
 pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
     let open = || -> Result<()> {
         // An engine reads pages as of the VDL. Its records would not apply to a page that has later records.
@@ -78,8 +78,8 @@ pub(crate) fn open(volume: &Volume, source: SourceHistory) -> Result<()> {
     open().context("could not open the resulting volume")
 }
 
-/// Marks replication slots and subscriptions if this writer is the first on a new branch. Must be called before
-/// anything is replicated.
+/// If this is the first writer since the volume was restored, cloned or rewound, marks the replication slots as
+/// branched and suspends the subscriptions. Must be called before anything is replicated.
 pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<()> {
     if engine.space().register(ControlRegister::NewBranch) != 0 {
         engine.txns().mark_slots_branched()?;
@@ -90,8 +90,8 @@ pub(crate) fn mark_if_new(engine: &Arc<Engine>, instance: &Instance) -> Result<(
     Ok(())
 }
 
-/// Checks the configuration files of the finished directory, after [`open`]. The directory is kept on failure, because
-/// the files can be fixed by hand.
+/// Checks the configuration files of the finished data directory. Call it after [`open_and_record_branch`]. The
+/// directory is kept on failure, because the files can be fixed by hand.
 pub(crate) fn check_files(dir: &Path) -> Result<()> {
     let checked = dry_run::check_files(dir, &[], PostgresVersion::current())
         .context("the data is in place, but the server cannot start until this is corrected");

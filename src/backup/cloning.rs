@@ -32,32 +32,35 @@ use std::{fs, thread};
 
 pub(crate) use crate::datadir::origin::ORIGIN_DIR;
 
-/// While this file exists, writers copy the inherited pages into the volume. It contains the error of the last failed
-/// attempt.
+/// The signal file that requests a clone to detach. While it exists, the writer copies the pages shared with the parent
+/// into the clone's volume. It contains the error of the last failed attempt.
 const DETACH_FILE: &str = "detach.signal";
 const DETACH_BATCH_PAGES: usize = 64;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// How often a writer checks that the parent's archive still has the objects that the clone needs.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// How many times a writer tries to release a retention hold. The archive may be permanently gone.
+/// How many times a clone's writer tries to release its retention hold on the parent's archive. The number is limited
+/// because that archive may be permanently gone.
 const RELEASE_ATTEMPTS: u32 = 30;
 
-/// The error of this writer's last attempt to fetch, check or detach from its origin.
+/// The error of this writer's last attempt to fetch, check or detach from the clone's origin (the data shared with its
+/// parent).
 static LAST_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
-/// Whether a volume still reads pages from an origin.
+/// Whether a clone's volume still reads pages from its origin, the data that it shares with its parent.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum State {
     Attached,
-    /// Writers are copying the inherited pages into the volume. `error` is why the last attempt failed.
+    /// The writer is copying the pages shared with the parent into the clone's volume. `error` is why the last attempt
+    /// failed.
     Detaching {
         error: Option<String>,
     },
     Detached,
 }
 
-/// Where a clone's [`State`] is stored.
+/// Where a clone's [`CloneState`] is stored.
 pub(crate) enum StateStore {
     Directory(PathBuf),
     /// The metadata store, for a multi-machine cluster.
@@ -82,7 +85,8 @@ impl StateStore {
         })
     }
 
-    /// Requests that the clone be detached. Successive writers work on it until one finishes.
+    /// Requests that the clone be detached from its parent. The request is stored, so if the writer stops, the next
+    /// writer continues the work.
     pub(crate) fn request_detach(&self) -> Result<()> {
         self.set(&State::Detaching { error: None })
     }
@@ -97,8 +101,8 @@ impl StateStore {
         }
     }
 
-    /// Releases the retention hold of a detached volume. For a single-machine cluster, fetching the origin has released
-    /// it already.
+    /// Releases a detached clone's retention hold on its parent's archive. This does nothing for a single-machine
+    /// cluster, which releases the hold once it has fetched all objects from that archive.
     fn release_hold(&self) {
         let Self::Metadata(store) = self else { return };
         for _ in 0..RELEASE_ATTEMPTS {
@@ -109,13 +113,13 @@ impl StateStore {
     }
 }
 
-/// How a new origin obtains the archive's objects.
+/// How a new clone obtains the objects of its parent's archive.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FetchMode {
     OnDemand,
-    /// Objects are hard-linked or copied. Linked objects are not read.
+    /// The archive's objects are hard-linked or copied. Linked objects are not read.
     Shared,
-    /// Like `Shared`, and all objects are read back to verify them.
+    /// The archive's objects are hard-linked or copied, and then all are read back to verify them.
     Verified,
 }
 
@@ -156,8 +160,8 @@ pub(crate) fn restore_on_demand(
     finish(archive, target, &origin, dir, State::Detaching { error: None }, source)
 }
 
-/// Creates the volume on top of a new origin, and makes the archive retain the objects that it needs. `dir` is still
-/// the staging directory.
+/// Creates a clone's volume on top of its new origin (the data shared with the parent), and makes the archive retain
+/// the objects that the clone needs. `dir` is still the staging directory.
 fn finish(
     archive: &Archive,
     target: &RecoveryTarget,
@@ -181,7 +185,8 @@ fn finish(
     Ok(recovery_point(origin))
 }
 
-/// Returns the disk space that a complete origin takes in `dir`.
+/// Returns the disk space needed in `dir` for a clone's copy of the archive objects. It is zero if they can be
+/// hard-linked.
 fn copied_bytes(archive: &Archive, plan: &RestorePlan, dir: &Path) -> u64 {
     let is_linked =
         archive.location().directory().is_some_and(|folder| disk_space::is_same_disk(folder, dir));
@@ -192,8 +197,8 @@ pub(crate) fn recovery_point(origin: &Origin) -> RecoveryPoint {
     RecoveryPoint::new(origin.lsn(), origin.last_commit())
 }
 
-/// Writes a new directory's configuration files and creates its origin. Fails unless the disk also has space for
-/// `other_bytes`.
+/// Writes a new clone's configuration files and creates its origin, the data shared with the parent. Fails unless the
+/// disk has space for the origin plus `other_bytes`.
 pub(crate) fn create_origin(
     archive: &Archive,
     plan: &RestorePlan,
@@ -215,7 +220,8 @@ pub(crate) fn create_origin(
     Ok(origin)
 }
 
-/// Creates the volume on top of an origin that has been saved to disk.
+/// Creates a clone's volume on top of its origin (the data shared with the parent), which must already be saved to
+/// disk.
 pub(crate) fn create_volume(
     origin: &Origin,
     dir: &DataDirectory,
@@ -232,7 +238,8 @@ pub(crate) fn create_volume(
     })
 }
 
-/// Returns a function that opens the directory's origin, for [`Volume::inherit`].
+/// Returns a function that opens the origin of the clone in `dir` (the data shared with its parent), for
+/// [`Volume::inherit`].
 pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrigin>, String> {
     move || match CachedOrigin::open(&dir.join(ORIGIN_DIR)) {
         Ok(origin) => Ok(Arc::new(origin) as _),
@@ -240,8 +247,8 @@ pub(crate) fn origin_opener(dir: &Path) -> impl Fn() -> Result<Arc<dyn CloneOrig
     }
 }
 
-/// Starts the writer's thread that fetches the rest of its origin or keeps checking it, and detaches the volume on
-/// request.
+/// Starts the background thread of a clone's writer. The thread fetches the remaining objects from the parent's archive
+/// or periodically checks that they still exist, and detaches the clone on request.
 pub(crate) fn start_maintenance(volume: &Volume, pool: &BufferPool, dir: &Path) -> Result<()> {
     let (volume, pool, origin, store) = (
         volume.clone(),
@@ -282,7 +289,7 @@ pub(crate) fn start_maintenance(volume: &Volume, pool: &BufferPool, dir: &Path) 
     thread::Builder::new().name("redoubt-detach".into()).spawn(attend).map(drop).map_err(Error::Threads)
 }
 
-/// Returns the last error concerning the origin, for the writer's status.
+/// Returns the last error in fetching, checking or detaching from a clone's origin, for the writer's status.
 pub(crate) fn last_error() -> Option<String> {
     LAST_ERROR.lock().clone()
 }

@@ -18,14 +18,15 @@ use std::{fs, io, thread};
 
 const FILE: &str = "archive_location";
 const KEY: &str = "archive-location";
-/// How many times to try to reach a former archive. The delay doubles each time, for about an hour in total.
+/// How many times to try to mark the cluster's former archive as abandoned. The delay doubles after each attempt, for
+/// about an hour in total.
 const ATTEMPTS: u32 = 12;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct LocationRecord {
     /// The volume's archive folder. A relative path is relative to the data directory.
     folder: Option<String>,
-    /// Whether a writer has since run without archiving to that folder.
+    /// Whether `folder` is abandoned: a later writer has run without archiving to it.
     is_left: bool,
     /// Former archive folders that have not yet been marked as abandoned.
     former: Vec<String>,
@@ -52,14 +53,16 @@ pub(crate) fn folder_from_metadata(metadata: &dyn MetadataStore) -> Option<Strin
     update(metadata, |_| ()).ok()?.folder
 }
 
-/// Returns whether a writer has since run without archiving to the last archive folder.
+/// Returns whether the cluster's last archive folder is abandoned: a later writer has run without archiving to it.
 pub(crate) fn is_abandoned(volume: &Volume) -> Result<bool> {
     Ok(update_for_volume(volume, |_| ())?.is_left)
 }
 
-/// Returns whether a volume's archive folder is known to be permanently deleted. A missing folder may be on an
-/// unmounted disk or on another machine. That is ruled out only if the archive was directly inside the cluster's only
-/// data directory, where a mount point or symlink would still be visible.
+/// Returns whether a volume's archive folder is known to be permanently deleted.
+///
+/// A missing folder might only be on an unmounted disk or on another machine. So it counts as deleted only if the
+/// cluster has a single data directory and the archive was directly inside it. There, a mount point or symlink would
+/// still be visible.
 pub(crate) fn is_deleted(dir: &Path, folder: &Location) -> bool {
     let is_absent = |archive: &Path| {
         archive.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -88,8 +91,8 @@ pub(crate) fn write_file(dir: &Path, folder: &str) {
     }
 }
 
-/// Called when a writer starts. If it does not archive where the previous writer did, marks the old archive as
-/// abandoned. Otherwise that archive would keep indicating to its standbys that the cluster is stopped.
+/// Marks the previous writer's archive as abandoned if the starting writer does not archive to it. Without the mark,
+/// the standbys that follow the old archive would keep assuming that the cluster is stopped.
 pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Option<&Location>) -> Result<()> {
     let noted = update_for_volume(volume, |noted| {
         let is_other =
@@ -117,8 +120,8 @@ pub(super) fn abandon_former_archive(volume: &Volume, dir: &Path, location: Opti
     Ok(())
 }
 
-/// Returns the identity that distinguishes the cluster in this directory from copies of it. An archive inside the
-/// directory is copied along with it, and the copy is then treated as the original.
+/// Returns the identity that distinguishes the cluster in this directory from copies of the directory. If the archive
+/// is inside the directory, a copy gets its own copy of the archive, and so keeps the original's identity.
 pub(super) fn cluster_identity(volume: &Volume, dir: &Path, location: &Location) -> Result<ClusterHome> {
     if let Some(machine) = Machine::read(dir)? {
         return Ok(ClusterHome { id: machine.cluster, ..ClusterHome::default() });
@@ -155,8 +158,8 @@ pub(super) fn folder_from_file(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(FILE)).ok().map(|text| text.trim_end().into())
 }
 
-/// Updates the record in the volume's metadata store. The log follower used to reach the store is dropped at once,
-/// because appends copy their records while one exists.
+/// Updates the archive location record in the volume's metadata store. The store is reached through a temporary log
+/// follower. It is dropped at once, because the volume copies every appended record while a follower exists.
 fn update_for_volume(
     volume: &Volume,
     change: impl Fn(&mut LocationRecord),

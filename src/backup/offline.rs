@@ -75,7 +75,7 @@ pub(crate) fn with_volume<T>(
     Ok(done)
 }
 
-/// Fails unless there is disk space to write pages that compress to `estimate_compressed_bytes`, and to archive them if
+/// Fails unless there is disk space to write pages that compress to `packed_bytes`, and to archive them if
 /// `is_archived`.
 pub(crate) fn check_disk_space(data: &DataDirectory, packed_bytes: u64, is_archived: bool) -> Result<()> {
     let dir = data.path();

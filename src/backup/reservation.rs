@@ -20,7 +20,7 @@ const KEY: &str = "reservation";
 /// How often each machine reads the reservation.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The volume's reservation, as stored in the metadata store.
+/// The record in the metadata store with which a restore, backtrack or upgrade gets exclusive use of the volume.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Reservation {
     /// Incremented for each reservation, so that a machine can detect one that began and ended between two of its
@@ -32,7 +32,7 @@ pub(crate) struct Reservation {
     /// The recovery target of the last command that started to restore the volume. Releases up to 0.4.0 did not record
     /// it.
     pub(super) target: Option<String>,
-    /// The volume's origin, if it was created as a clone.
+    /// The archive and LSN that the volume was cloned from, if it was created as a clone.
     pub(super) origin: Option<SharedOrigin>,
 }
 
@@ -90,7 +90,8 @@ impl Reservation {
         update_json(metadata, KEY, note).map(drop)
     }
 
-    /// Records the clone's origin. Fails if another command has finished the volume in the meantime.
+    /// Records the archive and LSN that the volume is being cloned from. Fails if another command has finished creating
+    /// the volume in the meantime.
     pub(super) fn set_origin(metadata: &dyn MetadataStore, origin: &SharedOrigin) -> Result<()> {
         let set = |found: &mut Self| {
             found.origin = Some(origin.clone());
@@ -126,8 +127,8 @@ pub(super) fn volume_exists_error() -> Error {
         .into()
 }
 
-/// Fails if the volume is reserved. An instance calls this before opening the volume, which would fence the command
-/// that reserved it.
+/// Fails if a restore, backtrack or upgrade has reserved the volume. An instance calls this before it opens the volume,
+/// because opening it would fence that command.
 pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
     match cluster.machine.as_ref().map(|_| Reservation::read(&*cluster.metadata()?)).transpose()? {
         Some(Reservation { purpose: Some(purpose), .. }) => {
@@ -137,8 +138,8 @@ pub(crate) fn check_not_reserved(cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// Fails if a clone was started in this cluster. A command that writes all pages would mistake the interrupted clone's
-/// pages for the first of its own, and would skip other pages.
+/// Fails if an interrupted command had started to create this cluster as a clone. A full restore would mistake the
+/// pages that the clone has written for its own progress, and would skip pages that it still has to write.
 pub(crate) fn check_no_clone_started(dir: &DataDirectory) -> Result<()> {
     match dir.machine().map(|machine| Reservation::read(&machine.store()?)).transpose()? {
         Some(Reservation { origin: Some(_), .. }) => {

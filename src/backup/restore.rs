@@ -115,8 +115,9 @@ pub(crate) fn create_directory<T>(
     })
 }
 
-/// Returns the recovery target that has yet to be restored, for a command that is repeated until its cluster has a
-/// volume. If there is none, leaves `dir` ready for `redoubt start --join`.
+/// Returns the recovery target that still has to be restored, or `None` if the cluster already has its volume. With
+/// `None`, `dir` is left ready for `redoubt start --join`. This supports commands that are retried until the cluster
+/// has a volume.
 pub(crate) fn remaining_target(
     target: RecoveryTarget,
     dir: &Path,
@@ -154,7 +155,8 @@ pub(crate) fn remaining_target(
     Ok(None)
 }
 
-/// Returns whether an attempt in `dir` was interrupted after the cluster's volume was already complete.
+/// Returns whether an earlier restore into `dir` completed the cluster's volume, but was interrupted before it
+/// completed the directory.
 pub(crate) fn is_only_directory_unfinished(dir: &Path, joining: &JoinOptions) -> Result<bool> {
     if !staging::has_unfinished_attempt(dir) {
         return Ok(false);

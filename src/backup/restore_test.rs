@@ -22,10 +22,10 @@ const SCRATCH: &str = "drill.tmp";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A writer starts no scheduled restore test during this time after startup, while its caches are cold.
 const WARM_UP: Duration = Duration::from_secs(300);
-/// While sessions are waiting on the write throttle, a scheduled restore test pauses for this multiple of the time that
-/// it works.
+/// Slows a scheduled restore test while sessions are waiting on the write throttle: after each piece of work, the test
+/// pauses for this multiple of the time that the work took.
 const PAUSE_MULTIPLE_UNDER_THROTTLE: u32 = 10;
-/// A failed restore test is retried after this time at the latest.
+/// The longest delay before a failed restore test is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(3600);
 
 /// The JSON output of `redoubt ctl backup drill --json`.
@@ -40,9 +40,9 @@ pub(crate) struct RestoreTestSummary {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Record {
     folder: Option<String>,
-    /// The LSN and time that the last successful test verified.
+    /// The LSN and time up to which the last successful restore test verified the archive.
     proven: Option<(u64, i64)>,
-    /// When the last test ended. `error` is why it failed.
+    /// When the last restore test ended, in microseconds. If it failed, `error` gives the reason.
     ended_us: i64,
     pub(super) error: Option<String>,
 }
@@ -86,14 +86,15 @@ impl RestoreTester {
         Ok(drills)
     }
 
-    /// Returns the results for the current archive folder. Results for another folder are ignored.
+    /// Returns the restore test results for the current archive folder. Results recorded for another folder are
+    /// ignored.
     pub(super) fn record(&self) -> Record {
         let (record, folder) = (self.record.lock().clone(), location::folder_from_file(&self.directory));
         if record.folder == folder { record } else { Record::default() }
     }
 
-    /// Runs a restore test, after waiting for any in progress. With `is_paced`, it uses the storage nodes and the
-    /// object store only half of the time.
+    /// Runs a restore test, after waiting for any test in progress. With `is_paced`, the test pauses so that it loads
+    /// the storage nodes and the object store only half of the time.
     pub(super) fn run(&self, is_paced: bool) -> Result<RestoreTestSummary> {
         let _turn = self.run_lock.lock();
         let mut proof = self.verify_archive(is_paced);

@@ -29,14 +29,15 @@ use std::rc::Rc;
 
 type NodeStorage = PrefixedStorage<PortableStorage>;
 
-/// The result of a salvage. Transactions that committed after `as_of` are missing.
+/// The result of `redoubt salvage`, which rebuilds a volume from the surviving storage nodes. Transactions that
+/// committed after `as_of` are missing.
 #[derive(Serialize)]
 pub(crate) struct Report {
     #[serde(flatten)]
     pub(crate) as_of: RecoveryPoint,
     /// Whether every page is present and is exactly as of `as_of`.
     pub(crate) consistent: bool,
-    /// A later LSN that was durable according to the surviving nodes.
+    /// An LSN after `as_of` that the surviving nodes knew to be durable, if there is one.
     pub(crate) known_durable: Option<String>,
     pub(crate) groups: Vec<GroupReport>,
 }
@@ -45,7 +46,7 @@ pub(crate) struct Report {
 pub(crate) struct GroupReport {
     pub(crate) pg: u32,
     pub(crate) nodes: Vec<u16>,
-    /// Set if this group is behind the other groups: its changes after this LSN may be missing.
+    /// If this protection group is behind the others, the LSN after which its changes may be missing.
     pub(crate) behind_at: Option<String>,
     pub(crate) missing_pages: u64,
     /// The number of pages that contain changes made after the report's `as_of`.

@@ -51,7 +51,7 @@ pub(crate) enum Arguments {
         /// Revokes all join tokens instead. Existing members are not affected.
         #[arg(long, conflicts_with = "lifetime_s")]
         revoke_all: bool,
-        /// The cluster's earlier token; needed once on a member that joined under an earlier release.
+        /// A join token issued earlier for this cluster. Needed once, on a member that joined under an earlier release.
         #[arg(long, value_name = "TOKEN", env = "REDOUBT_JOIN", hide_env_values = true)]
         join: Option<String>,
         #[command(flatten)]

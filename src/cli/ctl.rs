@@ -36,7 +36,8 @@ pub(crate) enum Command {
         /// The reader to promote; by default the most up-to-date one.
         #[arg(long, value_name = "INSTANCE", value_parser = parse_instance)]
         to: Option<u16>,
-        /// Does nothing unless the writer runs in this directory and has a reader. For a machine that is about to stop.
+        /// Does nothing unless the writer runs in this directory and has a reader. Use it on a machine that is about to
+        /// stop.
         #[arg(long)]
         if_writer: bool,
     },

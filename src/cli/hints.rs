@@ -5,7 +5,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::OsString;
 
-/// Commands of other tools, each with a hint at its equivalent here.
+/// Command names from other tools, each with a hint that names the `redoubt` equivalent.
 const COMMANDS: &[(&[&str], &str)] = &[
     (
         &["init", "initdb"],
@@ -28,7 +28,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["version"], "try 'redoubt --version'"),
 ];
 
-/// Options of `pg_ctl start` and `postgres`, each with a hint at its equivalent here.
+/// Options of `pg_ctl start` and `postgres`, each with a hint that names the `redoubt` equivalent.
 const START_OPTIONS: &[(&[&str], &str)] = &[
     (
         &["-l", "--log", "-w", "--wait", "-W", "--no-wait", "-d", "--daemon"],
@@ -118,7 +118,7 @@ fn suggest_ctl_prefix(root: &Command, typed: &[&str]) -> Option<String> {
         .then(|| format!("try '{}'", line.join(" ")))
 }
 
-/// Returns the words of every subcommand of `command`, at any depth.
+/// Returns the full name of every subcommand of `command`, at any depth, as a list of words.
 fn subcommand_paths(command: &Command) -> Vec<Vec<&str>> {
     let mut all = Vec::new();
     for below in super::reference::visible_subcommands(command) {

@@ -18,7 +18,8 @@ pub(crate) enum Arguments {
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]
         directory: PathBuf,
     },
-    /// Re-encrypts a directory's data key with the first master key. Its current master key must be among the others.
+    /// Re-encrypts a directory's data key with the first configured master key. The master key that encrypts it now
+    /// must also be configured.
     Rotate {
         /// The cluster's directory.
         #[arg(short = 'D', long = "pgdata", value_name = "DIR")]

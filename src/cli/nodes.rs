@@ -8,7 +8,8 @@ use crate::error::Result;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The default drain timeout. Copying one large segment over a slow network can take a good part of it.
+/// The default number of seconds that `ctl node drain` waits for the next segment to leave the node. It is long because
+/// copying a large segment over a slow network is slow.
 const DRAIN_TIMEOUT_S: u64 = 3600;
 
 /// Arguments of `redoubt ctl node`.

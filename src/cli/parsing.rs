@@ -73,8 +73,8 @@ impl<'a> CommandTarget<'a> {
         self.command[0] == "ctl" && !is_url && matches!(self.path.try_exists(), Ok(false))
     }
 
-    /// Returns the message for a failure. A missing socket has several possible causes, which this tells apart by
-    /// examining the directory.
+    /// Returns the message to print for a failed command. If the error is a missing socket, this examines the directory
+    /// to find out why the socket is missing.
     pub(super) fn explain(&self, error: &Error) -> String {
         let text = match (error, Topology::detect(self.path)) {
             (Error::NotRunning { .. }, Err(unusable)) => unusable.to_string(),

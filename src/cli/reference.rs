@@ -71,8 +71,8 @@ fn shared_options(root: &Command) -> Vec<[String; 2]> {
     commonest.filter(|(_, count)| *count > 1).map(|(row, _)| row).collect()
 }
 
-/// Returns an option's display name. It includes the alias, if any, to distinguish it from options of the same name
-/// without one.
+/// Returns an option's name for the reference page. The name includes the option's alias, if any, to distinguish it
+/// from a same-named option of another command that has no alias.
 fn option_name(option: &Arg) -> String {
     let short = option.get_short().map(|letter| format!("-{letter}"));
     let alias =

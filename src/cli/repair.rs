@@ -57,7 +57,7 @@ pub(super) fn run(Arguments { directory, mut pages, all, keep, restore, json }: 
     require_all_compared(&uncompared)
 }
 
-/// Compares the copies of all pages, for a command that does nothing else. A standby is therefore an error.
+/// Compares the storage nodes' copies of all pages. Fails on a standby, which has no storage nodes.
 pub(super) fn compare(directory: &Path) -> Result<Findings> {
     copies::compare(directory)?.ok_or_else(|| "a standby has no storage nodes".into())
 }

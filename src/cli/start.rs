@@ -66,7 +66,7 @@ pub(crate) struct StartArguments {
     /// With --processes: restarts the writer, in the foreground.
     #[arg(long, requires = "processes")]
     writer: bool,
-    /// Checks that a start would succeed, while a running server has this port, and starts nothing.
+    /// Checks that a start would succeed, and starts nothing. The value is a port that the running server still uses.
     #[arg(long, hide = true)]
     rehearse: Vec<u16>,
     #[command(flatten)]

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// The exit codes of `pg_ctl status`.
+/// The exit code when no server is running. This and the next code are the same as those of `pg_ctl status`.
 const EXIT_NOT_RUNNING: u8 = 3;
 pub(super) const EXIT_UNKNOWN: u8 = 4;
 

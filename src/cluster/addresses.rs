@@ -12,14 +12,14 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
-/// The most clients queued at one address. Further clients wait in the kernel's listen backlog.
+/// The maximum number of clients queued at one endpoint. Further clients wait in the kernel's listen backlog.
 const MAX_WAITING: usize = 256;
-/// The reader address skips a reader whose lag exceeds this.
+/// The replication lag, in microseconds, above which a reader gets no new clients from the reader endpoint.
 pub(super) const MAX_LAG_US: u64 = 5_000_000;
 const DATA_API: &str = "Data API";
 const WRITER_CONSOLE: &str = "writer's console";
 
-/// The instances that an address routes to.
+/// The instances to which a client endpoint routes its connections.
 enum Target {
     Writer,
     Readers,
@@ -62,7 +62,7 @@ pub(super) struct Address {
 }
 
 impl Address {
-    /// Binds all client addresses. The cluster address is the first in the result.
+    /// Binds all client endpoints. The first in the result is the cluster endpoint, which routes to the writer.
     pub(super) fn bind_all(start: &ServerOptions, settings: &Settings) -> Result<Vec<Self>> {
         let port = settings.int(Parameter::Port) as u16;
         let last = port
@@ -137,8 +137,8 @@ impl Address {
         })
     }
 
-    /// Returns the index of the address at which a reader's sessions wait while it restarts. Adds the address if it is
-    /// missing.
+    /// Returns the index of the endpoint at which a reader's sessions wait while the reader restarts. Adds that
+    /// endpoint, without listeners, if it is missing.
     pub(super) fn index_for_reader(all: &mut Vec<Self>, id: u16) -> usize {
         let (name, target) = (format!("instance-{id}"), Target::Instances(vec![id]));
         let found = all.iter().position(|address| address.name == name && address.listeners.is_empty());
@@ -149,7 +149,7 @@ impl Address {
         })
     }
 
-    /// Returns whether sessions are waiting here for a reader to restart.
+    /// Returns whether sessions are waiting at this endpoint for a reader to restart.
     pub(super) fn awaits_reader(&self) -> bool {
         self.listeners.is_empty() && !self.waiting.is_empty()
     }
@@ -199,7 +199,8 @@ impl Address {
         }
     }
 
-    /// Rejects the clients that have no session yet.
+    /// Rejects the waiting clients that are new connections, and keeps those whose sessions are being moved from
+    /// another instance.
     pub(super) fn reject_new(&mut self) {
         let (new, moving) = self.waiting.drain(..).partition(|client| client.files.len() == 1);
         self.waiting = moving;

@@ -14,19 +14,20 @@ use std::thread;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Option<Duration> = Some(Duration::from_secs(5));
-/// The first interval between checks, used after startup and after a change. It then doubles up to the maximum.
+/// The shortest interval between checks of the archive's visibility, used after startup and after the result changes.
+/// The interval then doubles up to the maximum.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Returns a message if the archive visible from here is not the one that the directory's running cluster writes.
-/// Returns `None` if it is, or if that cannot be determined.
+/// Returns an error message if the archive that this machine sees is not the one that the directory's running cluster
+/// writes to. Returns `None` if they are the same, or if that cannot be determined.
 pub(crate) fn stale_archive_problem(dir: &Path) -> Option<String> {
     let (folder, newest) = newest_object(dir)?;
     matches!(has_object(&folder, &newest), Ok(false)).then(|| stale_archive_message(&folder, &newest))
 }
 
-/// Starts a thread on an instance of a multi-machine cluster that checks periodically, and reports problems to the log
-/// and to the writer.
+/// Starts a thread that periodically checks whether this instance of a multi-machine cluster sees the writer's archive.
+/// It reports problems to the log and to the writer.
 pub(super) fn watch(dir: &Path, instance: String) -> Result<()> {
     let (dir, mut pause, mut misses) = (dir.to_owned(), MIN_CHECK_INTERVAL, 0_u32);
     let watch = move || {

@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 /// The longest that warming may delay a switchover.
 const WARMUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait for the writer's page list. A reader whose replay is paused never receives it.
+/// How long a reader waits for the list of the writer's cached pages. A reader whose replay is paused never receives
+/// the list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the writer may take to scan its log for the changed pages.
 const CHANGES_TIMEOUT: Duration = Duration::from_secs(120);
@@ -31,14 +32,15 @@ pub(super) struct CacheWarmer {
     is_list_request_pending: AtomicBool,
     waiting: Mutex<Vec<mpsc::Sender<(BufferPool, String)>>>,
     lineage: Mutex<Option<u64>>,
-    /// The LSN after which changed pages are needed, until that request has been sent. It is sent once per process
-    /// start.
+    /// The LSN for a request to the writer that has not been sent yet. The request is for the pages changed after that
+    /// LSN, and is sent once per process start.
     pending_changes_request: Mutex<Option<u64>>,
     changes_waiter: Mutex<Option<mpsc::Sender<ChangedPages>>>,
 }
 
 impl CacheWarmer {
-    /// Starts a new lineage unless there is one already. A promoted reader continues its lineage.
+    /// Chooses a random lineage ID, unless this instance already has one, as a promoted reader does. The ID identifies
+    /// a history of the log in which each LSN always refers to the same record.
     pub(super) fn begin_lineage(&self) {
         let mut lineage = self.lineage.lock();
         *lineage = lineage.or_else(|| getrandom::u64().ok());
@@ -67,7 +69,8 @@ impl CacheWarmer {
         told
     }
 
-    /// Returns whether the next report should request the page list, and clears the flag.
+    /// Returns whether this reader's next report to the writer should request the list of the writer's cached pages,
+    /// and clears the request.
     pub(super) fn take_list_request(&self) -> bool {
         self.is_list_request_pending.swap(false, Ordering::AcqRel)
     }
@@ -116,7 +119,8 @@ impl Upstream for State {
     }
 }
 
-/// Builds the writer's response to a reader whose file cache is current as of `after`.
+/// Builds the writer's message that lists the pages changed after `after`, for a reader whose file cache is current as
+/// of that LSN.
 pub(super) fn changes_message(volume: &Volume, after: Lsn) -> Vec<u8> {
     let changes = caches::changes_since(volume, after);
     let numbers = changes.iter().flatten().flat_map(|(page, lsn)| [page.get(), lsn.get()]);

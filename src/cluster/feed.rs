@@ -22,17 +22,21 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// The minimum interval between frames that no reader has requested, because each frame wakes every reader.
+/// The minimum interval between frames (batches of log records sent to readers), unless a reader has requested one. It
+/// exists because each frame wakes every reader.
 const MIN_FRAME_INTERVAL: Duration = Duration::from_millis(4);
-/// The maximum interval between frames. Readers reply to each frame, which shows that they are alive.
+/// The maximum interval between frames (batches of log records sent to readers). Readers reply to each frame, which
+/// shows that they are alive.
 const MAX_FRAME_INTERVAL: Duration = Duration::from_millis(100);
-/// The bytes of recent records kept in memory for this thread. Older records are read from the storage nodes.
+/// How many bytes of recent log records the writer keeps in memory for sending to readers. Older records are read from
+/// the storage nodes.
 const BUFFERED_LOG_BYTES: usize = 64 << 20;
-/// The cap on a reader's lag, which uses the writer's memory. A reader is also limited to an eighth of the storage
-/// nodes' log.
+/// The maximum lag of a reader, in bytes of log. It is limited because a lagging reader uses the writer's memory. The
+/// lag is also limited to an eighth of the storage nodes' log size.
 const MAX_LAG_BYTES: u64 = 256 << 20;
 
-/// An event for the feed thread. Readers are identified by their run IDs.
+/// An event for the thread that streams the log to readers. Each reader is identified by its run ID, a random ID of its
+/// process.
 pub(super) enum Event {
     Durable,
     Connected(u64, UnixStream),
@@ -52,7 +56,8 @@ impl Wake for DurableWaker {
     }
 }
 
-/// The log of a newly opened volume. The storage nodes retain all the log that they have until the feed runs.
+/// The writer's source of log records for its readers. From its creation until streaming starts, it makes the storage
+/// nodes retain all the log that they have.
 pub(super) struct Log {
     pub(super) volume: Volume,
     follower: Follower,
@@ -88,10 +93,11 @@ struct ReaderStream {
     queue: mpsc::Sender<Arc<Vec<u8>>>,
     unsent: Option<mpsc::Receiver<Arc<Vec<u8>>>>,
     socket: Option<Arc<UnixStream>>,
-    /// The reader's pending sync requests: for each LSN that must be durable before the response, the number of the
-    /// latest request.
+    /// The reader's pending requests to be sent all acknowledged commits. Each entry maps an LSN that must be durable
+    /// before the response to the sequence number of the latest request that waits for it.
     pending_syncs: BTreeMap<Lsn, u64>,
-    /// Whether the reader followed the previous writer, so that this writer has retained everything for it.
+    /// Whether the reader also followed the previous writer. If so, this writer has retained all the log and row
+    /// versions that the reader may need.
     is_inherited: bool,
 }
 
@@ -115,9 +121,9 @@ struct Feed {
     events: mpsc::Sender<Event>,
     roster: ReaderRoster,
     streams: BTreeMap<u64, ReaderStream>,
-    /// Requests a barrier from [`log_barriers`].
+    /// The channel on which to request that [`log_barriers`] log a barrier record.
     barriers: mpsc::Sender<()>,
-    /// The floors as of the last frame sent.
+    /// The read point, snapshot LSN and xmin as of the last frame sent to the readers.
     head: Floors,
     last_sent_at: Instant,
 }
@@ -166,8 +172,11 @@ pub(super) fn start(
     state.spawn("redoubt-feed", move || feed.run(&events.1));
 }
 
-/// Logs a barrier record for each request. Runs on its own thread, because the log may be full until the feed has
-/// raised the read floor.
+/// Logs a barrier record for each request. A barrier lets a disconnected reader detect that vacuum may have removed row
+/// versions that its snapshots need.
+///
+/// This runs on its own thread, because logging blocks while the log is full, and the streaming thread must stay free
+/// to raise the read floor.
 fn log_barriers(
     state: &State,
     volume: &Volume,
@@ -285,8 +294,9 @@ impl Feed {
         let _the_reader_stays_cold = std::thread::Builder::new().name("redoubt-warming".into()).spawn(send);
     }
 
-    /// Drops a reader. Its hold on the storage nodes' log is released at once, since a read below the read floor simply
-    /// fails. Its row versions are kept until the barrier is logged.
+    /// Stops streaming to a reader and removes it from the cluster. The log retained for it is released at once,
+    /// because a read below the read floor fails safely. Vacuum keeps the row versions that it needs until a barrier
+    /// record has been logged.
     fn evict(&mut self, reader: u64) {
         if self.streams.remove(&reader).is_some() {
             self.state.send_to_router(&Request::Evict { reader });
@@ -322,8 +332,8 @@ impl Feed {
         });
     }
 
-    /// Handles a reader's `Hello` and starts sending: to a new reader from the end of the stream, to any other from its
-    /// applied LSN.
+    /// Handles a reader's `Hello` message and starts streaming to it. A new reader starts at the current end of the
+    /// stream, and any other reader at its applied LSN.
     fn on_hello(&mut self, reader: u64, applied: Option<Lsn>) -> Result<()> {
         self.send_frame()?;
         let Some(outlet) = self.streams.get_mut(&reader) else { return Ok(()) };
@@ -360,7 +370,8 @@ impl Feed {
         Ok(())
     }
 
-    /// Sends a frame with all durable records, and responds to the sync requests that it covers.
+    /// Sends the readers a frame with all newly durable records. Then responds to the readers' sync requests that were
+    /// waiting for those records.
     fn send_frame(&mut self) -> Result<()> {
         // A deposed writer may be unaware of some commits, so it must not respond.
         let may_answer = self.state.has_lease();

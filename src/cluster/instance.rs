@@ -115,8 +115,8 @@ pub(crate) fn run(options: &Options, services: Services) -> Result<()> {
     Err(format!("could not start again: {}", again.exec()).into())
 }
 
-/// Follows changes of segment placement in a multi-machine cluster, where nodes can be drained. Fails if the writer can
-/// reach etcd but not a quorum of storage nodes.
+/// Keeps the writer up to date with changes of segment placement in a multi-machine cluster, where nodes can be
+/// drained. Fails if the writer can reach etcd but not a quorum of storage nodes.
 fn watch_nodes(
     state: &State,
     volume: &Volume,
@@ -194,8 +194,8 @@ impl InstanceRun {
         Ok(server)
     }
 
-    /// Opens the volume, which fences the previous writer. Nothing is written unless this instance is still the
-    /// appointed writer afterwards, because one that was deposed before this point does not know its readers.
+    /// Opens the volume, which fences the previous writer. Then confirms that this instance is still the appointed
+    /// writer before anything is written. If it was replaced in the meantime, its list of readers may be out of date.
     fn open_volume(&self, found: &DirectoryState, settings: &Settings) -> Result<(Storage, Log)> {
         crate::backup::reservation::check_not_reserved(&self.cluster)?;
         let storage = self.nodes.open(found, self.state.admission.segment_pages, Lsn::ZERO, settings)?;

@@ -41,9 +41,10 @@ pub(super) enum Request {
     Heartbeat(Heartbeat),
     /// The response to [`RouterMessage::Offer`]: the instance can accept clients.
     Ready,
-    /// The response to a [`RouterMessage::Drain`] of all connections, once none are left.
+    /// The response to a [`RouterMessage::Drain`] for all connections, sent once the instance has no client connections
+    /// left.
     Drained,
-    /// From the writer: it has dropped this reader.
+    /// Reports that the writer has stopped streaming to the reader with this run ID.
     Evict {
         reader: u64,
     },
@@ -55,11 +56,12 @@ pub(super) enum Request {
     /// Hands over a session from an instance that is stepping down. Carries the client's socket and a file with the
     /// serialised session.
     Session,
-    /// Carries a socket to pass to a reader, over which the reader receives query fragments to execute.
+    /// Passes a socket on to a reader. The reader receives query fragments to execute over that socket.
     Tasks {
         reader: u64,
     },
-    /// Requests a cache warm-up of the reader that a switchover is about to promote. Carries a socket to pass to it.
+    /// Requests that a reader warm its caches before a switchover promotes it. The attached socket is passed on to that
+    /// reader, for its response.
     Warm {
         reader: Option<u16>,
     },
@@ -70,13 +72,14 @@ pub(super) enum Request {
     Restart {
         id: u16,
     },
-    /// Carries a socket to be connected to a named socket on an instance's machine (the writer's for `None`).
+    /// Requests that the attached socket be connected to the named socket on an instance's machine (the writer's
+    /// machine for `None`).
     Dial {
         instance: Option<u16>,
         socket: String,
     },
     Status,
-    /// Resumes a paused cluster, and prevents it from pausing while this link is open.
+    /// Resumes a paused cluster, and prevents it from pausing while this connection to the router is open.
     Wake,
 }
 
@@ -92,46 +95,51 @@ pub(super) struct Heartbeat {
     pub(super) keepalive: Option<[u32; 4]>,
 }
 
-/// A message from the router. If the router closes an instance's link, the instance has been expelled from the cluster,
-/// and restarts.
+/// A message from the router to an instance or a command. The router expels an instance from the cluster by closing its
+/// connection, and the instance then restarts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RouterMessage {
     Admitted(Admission),
     Refused(RemoteError),
-    /// Renews the lease: the instance was still the writer when the heartbeat sent at `sent_ms` arrived.
+    /// Renews the writer's lease. It confirms that the instance was still the writer when the router received the
+    /// heartbeat sent at `sent_ms`.
     Renewed {
         sent_ms: u64,
         fenced_epoch: u64,
     },
     Members(Vec<Member>),
-    /// Appoints the instance as the writer, with these readers.
+    /// Appoints the instance as the writer. `readers` are the run IDs of the readers that it must expect.
     Lead {
         readers: Vec<u64>,
     },
     /// Makes the instance follow the writer. Carries the reader's end of a new replication stream.
     Follow,
-    /// Carries the writer's end of a new replication stream to `reader`.
+    /// Gives the writer its end of a new replication stream, as an attached socket. `reader` is the run ID of the
+    /// reader at the other end.
     Feed {
         reader: u64,
     },
-    /// A reader listed in [`RouterMessage::Lead`] has gone, so the writer need not wait for it.
+    /// Notifies the writer that a reader listed in [`RouterMessage::Lead`] has left the cluster, so the writer need not
+    /// wait for it.
     Release {
         reader: u64,
     },
-    /// Carries the socket of a [`Request::Tasks`].
+    /// Gives a reader the socket of a [`Request::Tasks`], over which it receives query fragments to execute.
     Tasks,
-    /// Carries the socket of a [`Request::Warm`].
+    /// Makes a reader warm its caches, and respond on the attached socket. See [`Request::Warm`].
     Warm,
     StepDown,
-    /// Clients are waiting. They are handed over only after the instance responds, so that a hung instance gets none.
+    /// Notifies an instance that clients are waiting for it. They are handed over only after the instance responds, so
+    /// that a hung instance gets none.
     Offer,
-    /// Carries a client's socket, and its serialised session if it has one.
+    /// Hands a client to an instance. The client's socket is attached, and so is its serialised session if it has one.
     Client {
         ends: Option<redoubt_wire::ConnectionAddresses>,
-        /// The router that proxies the connection from another machine.
+        /// The ID of the router that proxies the connection, if the client connected to another machine.
         router: Option<u16>,
     },
-    /// Closes connections between transactions: those proxied by `router`, or all for `None`.
+    /// Makes the instance close client connections once they are between transactions. It applies to those proxied by
+    /// `router`, or to all for `None`.
     Drain {
         router: Option<u16>,
     },
@@ -161,7 +169,7 @@ impl RouterMessage {
 pub(super) struct Admission {
     pub(super) id: u16,
     pub(super) run: u64,
-    /// The instance's own port.
+    /// The port on which clients can connect directly to this instance.
     pub(super) port: u16,
     /// Whether this is the only instance on its machine, as in a multi-machine cluster.
     pub(super) is_alone: bool,
@@ -206,7 +214,7 @@ impl Link {
         Ok(socket)
     }
 
-    /// Connects on behalf of a command, with timeouts on connecting, sending and receiving.
+    /// Connects to the router for a command-line tool, with timeouts on connecting, sending and receiving.
     pub(super) fn connect(directory: &Path) -> io::Result<Self> {
         Self::connect_with_timeout(directory, Some(ROUTER_TIMEOUT))
     }

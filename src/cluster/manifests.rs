@@ -19,21 +19,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a command waits for a report. No report appears while the store rejects writes.
+/// How long a command waits for an instance's report on the sessions that it resumed. No report appears while the
+/// metadata store rejects writes.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(120);
-/// The delay before retrying a failed write of the report.
+/// The delay before retrying a failed write of the report on resumed sessions.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Entry {
-    /// A manifest waiting for the successor. It is valid in only one volume epoch: the next one for a writer, the same
-    /// one for a reader. After that, a process that did not take it may have granted its locks to others.
+    /// The list of sessions that a stepped-down instance has left for its successor. It is valid in only one volume
+    /// epoch: the next epoch for a writer, and the same epoch for a reader. In a later epoch, another process may
+    /// already have granted the sessions' locks to other sessions.
     Left {
         for_epoch: u64,
         manifest: Manifest,
     },
-    /// The manifest was taken by the process with this run ID. Only one may take it, because a second could not know
-    /// which locks the first has granted.
+    /// The list of sessions has been taken by the process with this run ID. Only one process may take it, because a
+    /// second could not know which locks the first has granted.
     Taken {
         run: u64,
     },
@@ -43,14 +45,15 @@ enum Entry {
     },
 }
 
-/// Stores the manifest of an instance that has handed its sessions to the router.
+/// Stores the list of the sessions that this instance has handed to the router, for its successor to take.
 pub(super) fn publish(dir: &Path, state: &State, manifest: Manifest) {
     if let Err(error) = try_publish(dir, state, manifest) {
         tracing::warn!(%error, "could not pass session state to the next instance; sessions that use LISTEN or advisory locks will end");
     }
 }
 
-/// Takes the manifest left for this instance, if any. Called just before the instance assumes a role.
+/// Takes the list of sessions that this instance's predecessor left in the metadata store, if any. Called just before
+/// the instance assumes a role.
 pub(super) fn take(dir: &Path, state: &Arc<State>, role: Role) {
     if let Err(error) = try_take(dir, state, role) {
         tracing::warn!(%error, "sessions that use LISTEN or advisory locks will end");
@@ -105,7 +108,8 @@ fn try_take(dir: &Path, state: &Arc<State>, role: Role) -> Result<()> {
     Ok(())
 }
 
-/// Returns the volume epoch. A writer uses its own epoch, even if it has been deposed.
+/// Returns the volume epoch. On a writer this is the epoch in which it opened the volume, even if it has since been
+/// replaced. Other instances read the newest epoch from the metadata store.
 fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
     Ok(match state.writer_volume.get() {
         Some(volume) => volume.volume_epoch().get(),
@@ -113,8 +117,8 @@ fn epoch(store: &dyn MetadataStore, state: &State) -> Result<u64> {
     })
 }
 
-/// Returns a manifest's key. A writer's sessions go to the next writer, and a reader's go to the same reader after its
-/// restart.
+/// Returns the metadata key under which an instance leaves its list of sessions. A writer's sessions go to the next
+/// writer, and a reader's go to the same reader after its restart.
 fn key(role: Role, id: u16) -> String {
     if role == Role::Writer {
         "instances/sessions-writer".into()

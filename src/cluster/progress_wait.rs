@@ -6,18 +6,20 @@ use redoubt_session::cluster::{Member, Role};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long an awaited member may show no progress.
+/// How long a command waits for a cluster member that shows no progress.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How often the user is reminded of the wait. Only a person can tell a member that is alive but stuck from a slow one.
+/// How often a command reminds the user that it is still waiting. The command cannot distinguish a member that is alive
+/// but stuck from a slow one, so the user must decide.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// How often progress is checked.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The most runs of a member that count as progress: the one that is stopping, the next, and one retry. A member that
-/// keeps crashing is not making progress.
+/// How many successive processes of one member count as progress: the one that is stopping, its replacement, and one
+/// retry. A member that keeps crashing is not making progress.
 const MAX_RUNS: usize = 3;
 
-/// A member's run ID, and a number that changes while that process is making progress.
+/// A progress indicator: the run ID of a member's process, and a number that changes while that process is making
+/// progress.
 pub(crate) type ProgressMark = (u64, u64);
 
 /// The last progress value seen for each run ID.
@@ -43,7 +45,7 @@ pub(crate) fn wait<T>(
     poll(STALL_TIMEOUT, awaited, sign, look).ok_or_else(|| Error::Unavailable(late()))
 }
 
-/// Like [`wait`], but with the given timeout, after which it returns `None`.
+/// Like [`wait_while_progressing`], but returns `None` once there has been no progress for `limit`.
 pub(crate) fn poll<T>(
     limit: Duration,
     awaited: &str,
@@ -89,9 +91,10 @@ pub(crate) fn progress_now(run: u64) -> ProgressMark {
     (run, redoubt_session::cluster::now_us().cast_unsigned())
 }
 
-/// Returns a local process's CPU time as its progress mark, since a process does not respond while it restarts.
+/// Returns a local process's CPU time as its progress indicator. This works while the process is restarting and cannot
+/// respond to requests.
 pub(crate) fn cpu_time_progress(pid: u32) -> Option<ProgressMark> {
-    /// The number of fields between the command name and `utime` and `stime`.
+    /// The number of fields in `/proc/PID/stat` between the command name and `utime`.
     const FIELDS_BEFORE: usize = 11;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(FIELDS_BEFORE).take(2);

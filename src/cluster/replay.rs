@@ -137,8 +137,8 @@ impl Replay {
         self.engine.after_replay(&changed)
     }
 
-    /// Takes the locks of the replayed commits. Conflicting sessions are ended after `max_standby_streaming_delay`, or
-    /// at once if the writer has gone.
+    /// Takes the locks that the replayed transactions held on the writer. Conflicting sessions are ended after
+    /// `max_standby_streaming_delay`, or at once if the writer has gone.
     fn acquire_locks(
         &self,
         tags: &[LockTag],
@@ -172,7 +172,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Reports this reader's floors to the writer. Returns whether the writer is still connected.
+    /// Reports to the writer this reader's applied LSN, read floor and oldest snapshot. Returns whether the writer is
+    /// still connected.
     fn report(&self) -> bool {
         self.engine.pool().advance_read_floor();
         self.engine.txns().settled_watermark();

@@ -152,12 +152,14 @@ impl ReservedSessions {
     }
 }
 
-/// Fetches the session report from a restarted server. Returns `None` if it restarted from release 0.4.0.
+/// Fetches a restarted server's report on which sessions survived the restart. Returns `None` if it restarted from
+/// release 0.4.0.
 pub(crate) fn fetch_report(home: &Path) -> Option<MoveReport> {
     RequestConnection::open(home, REPORT_SOCKET).ok()?.request(&(), None).ok()?
 }
 
-/// Takes the sessions from a server, each once its transaction has ended.
+/// Detaches all sessions from a server so that they can be handed over. Each is detached once its transaction has
+/// ended.
 pub(crate) async fn take_sessions(host: &Host) -> HandedOverSessions {
     host.hand_over(Duration::from_millis(host.instance.settings().int(Parameter::SwitchoverWait) as u64))
         .await

@@ -43,20 +43,21 @@ use view::Gossip;
 
 /// How often leases and waiting clients are checked while the router is idle.
 const TICK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// The most messages read from one link before the other links are served.
+/// The maximum number of messages that the router reads from one connection before it serves the others.
 const MAX_MESSAGES_PER_POLL: usize = 64;
-/// How long a stopping router tries to appoint a successor to its writer.
+/// How long a stopping router waits for another instance to replace the writer on its machine.
 const RESIGNATION_TIMEOUT_MS: u64 = 2000;
 
 /// A local connection to the router, from an instance on this machine or from `redoubt ctl`.
 struct LocalConnection {
     link: Link,
-    /// The instance's status, from when it joins until it is expelled.
+    /// The status of the instance on this connection. Set from the time it joins until it is expelled from the cluster.
     member: Option<Member>,
     /// The run ID of the writer whose replication stream the instance was last given.
     followed_writer: Option<u64>,
     has_offer: bool,
-    /// Once the instance steps down: the index of the address at which its sessions wait.
+    /// The index of the client endpoint at which this instance's sessions wait for their next instance. Set once the
+    /// instance steps down.
     session_address: Option<usize>,
     /// For a pending switchover requested on this connection: the time of the request, and the run ID of the writer at
     /// that time.
@@ -91,7 +92,8 @@ struct ControlFlags {
     drain: AtomicBool,
     is_drained: AtomicBool,
     end: AtomicBool,
-    /// The time limit of a requested handover. See [`RouterHandle::begin_handover`].
+    /// The time limit for handing the router's sockets to a re-executed process, once that has been requested. See
+    /// [`RouterHandle::begin_handover`].
     hand_over: Mutex<Option<Duration>>,
 }
 
@@ -114,17 +116,20 @@ struct Router {
     election: Election,
     store: mpsc::Sender<store::Job>,
     is_store_down: bool,
-    /// The number of operator requests that are waiting for the metadata store.
+    /// The number of requested switchovers and restarts that are waiting for a check of the metadata store.
     pending_changes: usize,
-    /// Whether the router has stopped accepting clients in preparation for a handover.
+    /// Whether the router has stopped accepting clients because it is about to pass its sockets to a re-executed
+    /// process.
     is_suspending: bool,
-    /// While this machine is draining: when its instance was last sent a `Drain` message.
+    /// When this machine's instance was last sent a `Drain` message. Set only while the machine's connections are being
+    /// drained.
     drain_ordered_ms: Option<u64>,
     /// When the metadata store last failed. Cleared once its recovery has been logged.
     store_failed_ms: Option<u64>,
-    /// The readers that this machine's writer was told to expect when it was appointed.
+    /// The run IDs of the previous writer's readers, which this machine's writer was told to expect when it was
+    /// appointed.
     inherited_readers: Vec<u64>,
-    /// The readers that this machine's writer has most recently evicted.
+    /// The run IDs of the readers that this machine's writer has most recently evicted.
     evicted: VecDeque<u64>,
     admission: Admission,
     keepalive: Keepalive,
@@ -147,13 +152,13 @@ impl RouterHandle {
         self.0.reload.store(true, Ordering::SeqCst);
     }
 
-    /// Makes the router stop as soon as a re-executed router could take over. Proxied connections get `limit` to become
-    /// idle.
+    /// Makes the router stop as soon as its sockets and state can be passed to a re-executed process. Proxied
+    /// connections may take up to `limit` to become idle.
     pub(crate) fn begin_handover(&self, limit: Duration) {
         *self.0.hand_over.lock() = Some(limit);
     }
 
-    /// Returns the router's handover state once it has stopped.
+    /// Returns the sockets and state that the router passes to a re-executed process, once it has stopped.
     pub(crate) fn take_handover(&mut self) -> HandoverResult {
         self.1.take_if(|thread| thread.is_finished())?.join().ok()?
     }

@@ -24,13 +24,15 @@ pub(super) enum Assignment {
     Lead(WriterAssignment),
 }
 
-/// The contents of [`RouterMessage::WriterAssignment`], and the channel of the feed's events from then on.
+/// An appointment as the writer: the readers listed in [`RouterMessage::Lead`], and the event channel of the thread
+/// that streams the log to them.
 pub(super) struct WriterAssignment {
     pub(super) readers: Vec<u64>,
     pub(super) events: EventChannel,
 }
 
-/// A [`RouterMessage::Client`] together with its attached files.
+/// A client that the router has handed to this instance: the contents of a [`RouterMessage::Client`] and its attached
+/// files.
 struct Client {
     files: Vec<OwnedFd>,
     ends: Option<ConnectionAddresses>,
@@ -172,7 +174,8 @@ pub(crate) fn read_memory_file(file: &OwnedFd) -> io::Result<SecretBytes> {
     file.read_exact_at(&mut session, 0).map(|()| session)
 }
 
-/// Reads the file for the last time and zeroes it, so that the keys in it can be neither recovered nor reused.
+/// Reads a serialised session from its in-memory file and then zeroes the file, so that the keys in it can be neither
+/// recovered nor reused.
 pub(crate) fn read_and_zero_file(file: OwnedFd) -> io::Result<SecretBytes> {
     let session = read_memory_file(&file)?;
     std::fs::File::from(file).write_all_at(&vec![0; session.len()], 0).map(|()| session)

@@ -14,10 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::Thread;
 
-/// The time after which the last client handed to a reader is sure to show in its heartbeats.
+/// The minimum time between giving a reader its last client and stopping it. After this time, that client is sure to be
+/// counted in the reader's heartbeats.
 const DRAIN_MS: u64 = 2000;
 
-/// How long before a scheduled job a writer is started, or kept running.
+/// How long before a scheduled job is due the cluster starts a writer, or keeps its writer running.
 const JOB_LEAD_TIME_US: i64 = 2_000_000;
 
 /// The IDs of the instances that should be running.
@@ -39,11 +40,12 @@ pub(super) struct Scaler {
     last_used_us: i64,
     /// When the next scheduled job is due, as last reported by a writer.
     pub(super) next_job_us: Option<i64>,
-    /// The wall-clock time of the last step.
+    /// The wall-clock time at which the scaler last ran.
     clock_us: i64,
-    /// When all running readers were last needed.
+    /// The last time at which the number of connections required all running readers.
     last_needed_ms: u64,
-    /// The reader that will stop once its clients have left, and the time since which it has been given no new ones.
+    /// The ID of the reader that will stop once its clients have left, and the time at which it stopped getting new
+    /// clients.
     draining: Option<(u16, u64)>,
 }
 
@@ -82,7 +84,8 @@ impl Scaler {
         members.iter().find(|member| member.role == Role::Writer && self.accepts_clients(member))
     }
 
-    /// Detects that the wall clock was set back. Only a writer can then work out when the next job is due.
+    /// Checks whether the wall clock was set back. If so, treats the next scheduled job as due, which starts a writer:
+    /// only a writer can recompute the job's time.
     fn check_clock(&mut self) {
         let now_us = now_us();
         if now_us < std::mem::replace(&mut self.clock_us, now_us) {

@@ -55,7 +55,7 @@ pub(crate) struct StandbyStatus {
     pub(crate) lag_ms: u64,
     pub(crate) archive: String,
     pub(crate) received_lsn: String,
-    /// The standby has received every commit before this time, by the primary's clock.
+    /// The time, by the primary's clock, before which the standby has received every commit.
     pub(crate) complete_at: Option<String>,
     pub(crate) error: Option<String>,
 }
@@ -83,8 +83,9 @@ pub(crate) fn create(archive: &Archive, plan: &RestorePlan, data: &DataDirectory
     Ok(cloning::recovery_point(&origin))
 }
 
-/// Fails if `source` is a different branch from the one that the standby started with. Each branch is archived in a
-/// differently named folder, and may have different records at the same LSNs.
+/// Fails if `source` is the archive of a different branch of the cluster's history than the one that the standby
+/// started with. Each branch is archived in a differently named folder, and may have different records at the same
+/// LSNs.
 fn check_branch(dir: &Path, source: &Location) -> Result<()> {
     let source = source.to_string();
     let Some(folder) = source
@@ -118,7 +119,7 @@ pub(crate) fn upgrade(dir: &Path) -> Result<String> {
     send_request(dir, &Request::Upgrade)
 }
 
-/// Returns the standby's run ID. See [`program::run_id`].
+/// Returns the random ID of the standby's current process. See [`program::run_id`].
 pub(crate) fn current_run_id(dir: &Path) -> Result<u64> {
     send_request(dir, &Request::Run)
 }
@@ -202,7 +203,7 @@ pub(crate) fn run(start: &ServerOptions, data: &DataDirectory, services: Service
     program::re_exec()
 }
 
-/// Performs the promotion. The directory remains a standby's until the last step.
+/// Promotes the standby to a primary. The directory remains a standby's until the last step.
 fn become_primary(
     following: &ArchiveFollower,
     stopped_at: Option<Time>,

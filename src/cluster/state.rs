@@ -23,18 +23,19 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// In a multi-machine cluster, a writer may respond to clients for this long after the storage nodes last confirmed its
-/// epoch. It must be the same on all instances.
+/// In a multi-machine cluster, how long a writer may keep responding to clients after the storage nodes last confirmed
+/// that it has not been fenced. It must be the same on all instances.
 const READ_LEASE_MS: u64 = 1000;
-/// If a reader has applied no frame for this long, the time since its last frame is reported as its lag.
+/// How long a reader may go without a message from the writer before the time since the last message is reported as its
+/// lag.
 const STREAM_SILENCE_US: u64 = 1_000_000;
-/// The delay allowed for updates about an instance on another machine, however short the lease is.
+/// The time allowed for the status of an instance on another machine to arrive by gossip, however short the lease is.
 pub(super) const GOSSIP_DELAY_MS: u64 = 2000;
 
 /// Why an instance ends its sessions and restarts.
 #[derive(Clone, Debug)]
 pub(super) enum RestartReason {
-    /// Another instance is to become the writer, or this is a reader that is being upgraded.
+    /// The instance is a writer that must hand its role to another instance, or a reader that is being upgraded.
     StepDown,
     Failed(String),
 }
@@ -47,7 +48,8 @@ pub(super) struct State {
     started: Instant,
     /// The send time of the last heartbeat for which the router renewed the writer's lease.
     pub(super) renewed_ms: AtomicU64,
-    /// The `fenced_epoch` of the last lease renewal. See [`Renewal::fenced_epoch`].
+    /// The highest volume epoch whose writer is known to have stopped serving, as of the last lease renewal. See
+    /// [`Renewal::fenced_epoch`].
     pub(super) fenced_epoch: AtomicU64,
     /// The volume epoch that heartbeats report. See [`Heartbeat::epoch`].
     epoch: AtomicU64,
@@ -60,9 +62,10 @@ pub(super) struct State {
     pub(super) server: OnceLock<(Arc<Instance>, Host)>,
     /// The replication stream from the writer.
     pub(super) stream: Mutex<Option<Arc<UnixStream>>>,
-    /// Held while a message is being written to the stream.
+    /// Held while a message is being written to the replication stream.
     stream_write_lock: Mutex<()>,
-    /// The number of the last sync request sent to the writer.
+    /// The sequence number of the last sync request, with which a reader asks the writer to send all acknowledged
+    /// commits.
     pub(super) last_sync_requested: AtomicU64,
     pub(super) last_sync_completed: AtomicU64,
     pub(super) warming: CacheWarmer,
@@ -112,8 +115,8 @@ impl State {
             .map_or_else(|| Lsn::new(self.visible_lsn.load(Ordering::Acquire)), Volume::vdl)
     }
 
-    /// Returns whether the instance holds the router's lease and, in a multi-machine cluster, also the read lease.
-    /// Neither depends on the metadata store.
+    /// Returns whether the instance may act as the writer: its lease from the router is valid and, in a multi-machine
+    /// cluster, the storage nodes have recently confirmed its epoch. Neither condition depends on the metadata store.
     pub(super) fn has_lease(&self) -> bool {
         let is_confirmed = |volume: &Volume| {
             volume.unconfirmed_for() < Duration::from_millis(usable_lease_ms(READ_LEASE_MS))
@@ -230,7 +233,7 @@ impl State {
         self.restart_reason.send_modify(|known| *known = known.take().or(Some(end)));
     }
 
-    /// Spawns an essential thread. If it fails or panics, the instance restarts.
+    /// Spawns a thread that the instance cannot run without. If the thread fails or panics, the instance restarts.
     pub(super) fn spawn(self: &Arc<Self>, name: &str, run: impl FnOnce() -> Result<()> + Send + 'static) {
         let state = self.clone();
         let spawned = std::thread::Builder::new().name(name.into()).stack_size(8 << 20).spawn(move || {

@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 
-/// A message from the writer. Its records are those after the previous message's, up to `vdl`.
+/// A message from the writer to a reader. It may carry log records: those that follow the previous message's records,
+/// up to `vdl`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToReader {
     /// The starting point of a new reader, with the LSN of each protection group's last record.
@@ -14,28 +15,32 @@ pub(super) enum ToReader {
         vdl: u64,
         outcomes: TxnOutcomes,
         tails: Vec<u64>,
-        /// See [`crate::instance::caches::Upstream::lineage`]. Release 0.4.0 does not send it.
+        /// The ID of the log history, within which an LSN always refers to the same record. See
+        /// [`crate::instance::caches::WriterCacheInfo::lineage_id`]. Release 0.4.0 does not send it.
         lineage: Option<u64>,
     },
-    /// The final records of the previous writers, whose transaction outcomes were never sent.
+    /// Carries the last log records of previous writers, which they did not send before they stopped. It includes no
+    /// transaction outcomes.
     Bridge { vdl: u64, lineage: Option<u64> },
     Frame {
         vdl: u64,
         outcomes: TxnOutcomes,
         sent_us: i64,
-        /// The records remove no row version that is visible to a snapshot at or after this LSN.
+        /// The oldest snapshot LSN that is safe from vacuum in this frame: its records remove no row version that is
+        /// visible to a snapshot at or after this LSN.
         horizon: u64,
     },
-    /// The response to the sync request with this number: every commit acknowledged before that request has been sent.
+    /// The response to the reader's sync request with this sequence number. It confirms that every commit acknowledged
+    /// before that request has been sent.
     Answer(u64),
-    /// The payload is not log records, but the list of pages in the writer's cache.
+    /// Carries the list of the pages in the writer's cache, instead of log records.
     Pages,
-    /// The payload is not log records, but each changed page and the LSN of its last record, as two u64. `are_known` is
-    /// false if that part of the log is gone.
+    /// Carries a list of changed pages instead of log records: for each, its ID and the LSN of its last record, as two
+    /// u64. `are_known` is false if the log needed to build the list is no longer available.
     Changes { are_known: bool },
 }
 
-/// A message from a reader.
+/// A message from a reader to the writer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ToWriter {
     /// The reader's first message. `applied` is the LSN up to which it has replayed earlier writers' log, if any.
@@ -50,10 +55,10 @@ pub(super) enum ToWriter {
         read_point: u64,
         snapshot: u64,
         xmin: u64,
-        /// Requests [`ToReader::Pages`].
+        /// Whether the reader requests the list of the writer's cached pages, [`ToReader::Pages`].
         #[serde(default)]
         wants_pages: bool,
-        /// Requests [`ToReader::Changes`] for the log after this LSN.
+        /// If set, the reader requests the list of pages changed after this LSN, [`ToReader::Changes`].
         wants_changes: Option<u64>,
     },
     Question(u64),

@@ -43,8 +43,9 @@ impl AwakeGuard {
     }
 }
 
-/// Sends `Wake` and then `Status`, and returns whether the cluster is still resuming. Only `Status` gets a response if
-/// there is nothing to wait for, or if the router is of an earlier release.
+/// Asks the router to resume a paused cluster, and returns whether it is still resuming. It sends `Status` after
+/// `Wake`, because the router does not respond to `Wake` if there is nothing to wait for, or if it is of an earlier
+/// release.
 fn is_waking(link: &Link) -> io::Result<bool> {
     [Request::Wake, Request::Status].iter().try_for_each(|request| link.send(request, &[]))?;
     match link.receive::<RouterMessage>()?.0 {

@@ -104,8 +104,8 @@ fn track_commit_timestamps(engine: &Engine, instance: &Instance) -> Result<()> {
     }
 }
 
-/// Migrates the catalog definitions on a thread with a session's stack size, which was enough for them when they were
-/// created.
+/// Migrates the object definitions in the catalogs to the current format. It runs on a thread with a session's stack
+/// size, because that size was enough to process the definitions when they were created.
 fn migrate(instance: &Arc<Instance>) -> Result<()> {
     let (instance, thread) =
         (instance.clone(), std::thread::Builder::new().stack_size(redoubt_wire::STACK_BYTES));

@@ -15,11 +15,11 @@ use std::thread;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The most distinct errors that are logged during one outage.
+/// The maximum number of distinct errors that are logged during one outage of the metadata store.
 const MAX_LOGGED: usize = 16;
 
-/// Starts the watch, which lasts for the life of the process. Returns the identity with which the member accepts
-/// connections.
+/// Starts a thread that keeps this member's view of the cluster's membership current, for the life of the process.
+/// Returns the TLS identity with which the member accepts connections.
 pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     let (mut watch, admitted) = (Watch::new(machine)?, MemberAllowlist::default());
     let identity = machine.identity()?.with_allowlist(admitted.clone());
@@ -54,8 +54,9 @@ pub(crate) fn watch(machine: &Machine) -> Result<Identity> {
     Ok(identity)
 }
 
-/// Returns the set of current members' certificates, kept up to date while `store` is in use. Anyone who once had a
-/// join token may know the CA key, so a valid signature alone does not prove that a peer is a member.
+/// Returns the set of the current members' certificates, which is kept up to date while `store` is in use. A valid
+/// signature alone does not prove that a peer is a member, because anyone who once had a join token may know the CA
+/// key.
 pub(crate) fn track_members(store: &Arc<dyn MetadataStore>) -> Result<MemberAllowlist> {
     let (admitted, watched) = (MemberAllowlist::default(), Arc::downgrade(store));
     let (kept, listed) = (admitted.clone(), Registry::read(&**store)?.fingerprints());
@@ -75,10 +76,10 @@ struct Watch {
     machine: Machine,
     identity: Identity,
     remote: ClusterStore,
-    /// The same store as `remote`, mirrored to the member's local copy.
+    /// The remote metadata store, wrapped so that it is mirrored to this member's local copy.
     store: MirroredMetadata,
     grants: GrantAges,
-    /// The store's last write that the local copy is known to include.
+    /// Identifies the latest write to the metadata store that this member's local copy is known to include.
     last_copied_write: Option<u64>,
 }
 
@@ -96,7 +97,8 @@ impl Watch {
         })
     }
 
-    /// Refreshes the registry and the local copy. Returns the certificate fingerprints of all members.
+    /// Re-reads the registry of members, and updates this member's local copy of the metadata store. Returns the
+    /// certificate fingerprints of all members.
     fn refresh(&mut self) -> Result<BTreeSet<String>> {
         let registry = Registry::change(&self.store, |registry| {
             self.grants.expire(registry);

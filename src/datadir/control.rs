@@ -17,8 +17,7 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves the control socket until it is dropped.
 pub(crate) struct ControlSocket {
-    /// The socket's path and inode. The inode is needed because a newer writer may have put its own socket at that
-    /// path.
+    /// The socket's path and inode. The inode shows whether a newer writer has since put its own socket at that path.
     path: Option<(PathBuf, u64)>,
 }
 

@@ -16,8 +16,8 @@ pub(crate) fn parse(text: &str) -> Result<Copies> {
     Ok(text.parse().ok().and_then(Copies::new).ok_or("expected 1, 3 or 6")?)
 }
 
-/// Records the number of copies for a directory that is being created. In a multi-machine cluster, only checks it
-/// against the registry.
+/// Records the number of volume copies for a directory that is being created. In a multi-machine cluster the number is
+/// already in the registry, so this only checks that it matches.
 pub(crate) fn configure(dir: &DataDirectory, copies: Option<Copies>) -> Result<()> {
     match dir.machine() {
         Some(_) => check(dir, copies),
@@ -40,7 +40,7 @@ pub(crate) fn configured(dir: &Path, machine: Option<&Machine>) -> Result<Copies
     }
 }
 
-/// Fails if `wanted` differs from the configured number.
+/// Fails if `wanted` differs from the configured number of volume copies.
 pub(crate) fn check(dir: &DataDirectory, wanted: Option<Copies>) -> Result<()> {
     match wanted.map(|_| configured(dir.path(), dir.machine())).transpose()? {
         Some(made) if wanted != Some(made) => Err(format!(

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const RECORD_KEY: &str = "credentials";
 const MAX_KEYS: usize = 500;
-/// How often a failed store is retried.
+/// How often the metadata store is retried after it has failed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default, Serialize, Deserialize)]
@@ -25,11 +25,13 @@ struct Record {
     keys: BTreeMap<String, AccessKey>,
 }
 
-/// Access to one cluster's credentials record. The store is opened on first use.
+/// Reads and changes a cluster's login token secret and access keys in the metadata store. The store is opened on first
+/// use.
 pub(crate) struct Credentials {
     directory: PathBuf,
     store: OnceLock<Arc<MirroredMetadata>>,
-    /// Whether the store has failed. A background thread then waits for it to recover, so that logins do not have to.
+    /// Whether the metadata store has failed. A background thread then waits for it to recover, so that logins do not
+    /// have to.
     is_down: Arc<AtomicBool>,
 }
 

@@ -17,14 +17,15 @@ use std::time::{Duration, Instant};
 const FILE: &str = "damage.json";
 const LOCK_FILE: &str = "damage.lock";
 const KEY: &str = "instances/damage";
-/// The maximum number of entries. One additional entry represents all further damage.
+/// The maximum number of entries in the damage record. One additional entry represents all further damage.
 const MAX_ENTRIES: usize = 100;
 /// The maximum number of pages with differing copies that are listed individually.
 const MAX_DIFFERING_PAGES: usize = 1000;
-/// How long to wait for another instance to finish changing the file.
+/// How long to wait for another instance to finish changing `damage.json`.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An entry of `damage` in the status. It contains no row values, because members of `pg_monitor` can see it.
+/// One item of detected data damage, as listed under `damage` in the status. It contains no row values, because members
+/// of `pg_monitor` can see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Damage {
@@ -34,7 +35,7 @@ pub(crate) struct Damage {
     pub(crate) database: Option<String>,
     /// The damaged table. Known only for damage found by `ctl check`.
     pub(crate) table: Option<String>,
-    /// Set only in the single entry that covers all pages whose copies differ between storage nodes.
+    /// The pages whose copies differ between storage nodes. Set only in the single entry that covers all such pages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<DifferingPages>,
 }
@@ -77,8 +78,8 @@ impl Damage {
 }
 
 impl DifferingPages {
-    /// Updates the entry for differing pages in `list`. It exists only while there are such pages, and comes first
-    /// because it may explain the other damage.
+    /// Updates the entry in `list` that records the pages whose copies differ. The entry exists only while there are
+    /// such pages, and comes first because it may explain the other damage.
     pub(crate) fn change(list: &mut Vec<Damage>, change: impl FnOnce(&mut Self)) {
         let entry = list.iter().position(|damage| damage.copies.is_some());
         let mut differing = entry.and_then(|index| list.remove(index).copies).unwrap_or_default();
@@ -115,8 +116,8 @@ impl DifferingPages {
         self.more_within = Some(more.map_or(page..end, |more| more.start.min(page)..more.end.max(end)));
     }
 
-    /// Removes the pages whose copies were found equal. Pages are compared in ascending order, so the unlisted range
-    /// shrinks from its low end.
+    /// Removes the pages in the range `equal`, whose copies were found to be equal. Pages are compared in ascending
+    /// order, so the range of unlisted pages shrinks from its low end.
     pub(crate) fn remove(&mut self, equal: &Range<u64>) {
         self.pages.retain(|page| !equal.contains(page));
         if let Some(more) = self.more_within.take_if(|more| equal.contains(&more.start)) {
@@ -137,8 +138,8 @@ impl DamageRecord {
         self.read_with_revision().map(|(list, _)| list)
     }
 
-    /// Applies `change` to the list and returns the result. Writes nothing if the list is unchanged. `change` may be
-    /// called more than once.
+    /// Applies `change` to the stored list of damage and returns the new list. Writes nothing if the list is unchanged.
+    /// `change` may be called more than once.
     pub(crate) fn change(&self, change: impl Fn(&mut Vec<Damage>)) -> Result<Vec<Damage>> {
         let mut lock = None;
         loop {

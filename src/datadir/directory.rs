@@ -209,7 +209,7 @@ fn initialise(dir: &Path) -> io::Result<()> {
 
 const ARCHIVE_LINE: &str = "archive_mode = on\n";
 
-/// Like [`begin`], for a server that creates its own directory.
+/// Like [`begin_initialization`], for a server that creates its own directory.
 pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<DirectoryLock> {
     let lock = begin(&start.directory)?;
     if start.init_archive {
@@ -228,15 +228,17 @@ pub(crate) fn begin_for_server(start: &ServerOptions, mode: Mode) -> Result<Dire
     Ok(lock)
 }
 
-/// Returns whether an unfinished directory will have archiving enabled. Another process may have started creating it.
+/// Returns whether a directory that is still being initialised will have archiving enabled. Another process may have
+/// started creating it.
 pub(crate) fn starts_with_archiving(start: &ServerOptions) -> bool {
     start.init_archive
         || fs::read_to_string(start.directory.join("postgresql.conf"))
             .is_ok_and(|text| text.ends_with(ARCHIVE_LINE))
 }
 
-/// Marks the directory as a finished cluster, by renaming the marker file to the version file. The two never coexist: a
-/// leftover marker would cause the volume to be deleted if the version file were ever lost.
+/// Marks the directory as fully initialised, by renaming the `REDOUBT_UNFINISHED` marker to the version file. A rename
+/// ensures that the two never coexist. If the marker were left behind and the version file were later lost, the next
+/// start would delete the volume.
 pub fn finish(dir: &Path, mode: Mode) -> io::Result<()> {
     progress::step("directory-filled");
     write_durably(&dir.join(UNFINISHED_FILE), &version_text(mode))?;
@@ -273,7 +275,7 @@ pub fn upgrade(dir: &Path) -> Result<()> {
     mark().context(format!("could not write \"{}\"", path.display()))
 }
 
-/// Returns whether [`upgrade`] would change anything.
+/// Returns whether the directory's version file records an older format than the current one.
 pub(crate) fn is_of_older_format(dir: &Path) -> bool {
     fs::read_to_string(dir.join(VERSION_FILE)).ok() != Mode::detect(dir).map(version_text)
 }

@@ -11,8 +11,8 @@ use std::path::Path;
 
 /// The number of files that a storage node's log cycles through when its disk is nearly full.
 const LOG_FILES: u64 = 3;
-/// If this environment variable is `off`, a lack of space is only logged. A file system may compress data, or grow on
-/// demand.
+/// The environment variable that, if set to `off`, turns a lack of disk space from an error into a log message. This is
+/// for file systems that compress data or grow on demand.
 const CHECK_VARIABLE: &str = "REDOUBT_ROOM_CHECK";
 
 /// Fails unless each directory's disk has the given number of bytes free beyond its reserve. Amounts on the same disk
@@ -37,19 +37,19 @@ pub(crate) fn is_same_disk(one: &Path, other: &Path) -> bool {
     one.metadata().is_ok_and(|one| other.metadata().is_ok_and(|other| one.dev() == other.dev()))
 }
 
-/// Estimates the space that the storage nodes in a directory need for a new volume whose pages compress to
-/// `estimate_compressed_bytes`.
+/// Estimates the disk space that the storage nodes in a directory need for a new volume whose pages compress to
+/// `packed_bytes`.
 pub(crate) fn new_volume_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     node_bytes(dir, packed_bytes, u64::MAX)
 }
 
-/// Estimates the space that the storage nodes need to write pages that compress to `estimate_compressed_bytes` to their
-/// existing volume.
+/// Estimates the disk space that the storage nodes need to write, to their existing volume, pages that compress to
+/// `packed_bytes`.
 pub(crate) fn page_write_bytes(dir: &DataDirectory, packed_bytes: u64) -> Result<u64> {
     node_bytes(dir, packed_bytes, packed_bytes)
 }
 
-/// Runs [`check`] for just a new volume.
+/// Fails unless there is enough free disk space for a new volume whose pages compress to `packed_bytes`.
 pub(crate) fn check_new_volume(dir: &DataDirectory, packed_bytes: u64) -> Result<()> {
     check(&[(dir.path(), new_volume_bytes(dir, packed_bytes)?)])
 }

@@ -25,7 +25,7 @@ pub(crate) fn master_key_of(dir: &Path) -> Result<KeyId> {
     })
 }
 
-/// Re-encrypts a directory's data key with the first master key, and returns that key's ID.
+/// Re-encrypts a directory's data key with the first of the configured master keys, and returns that master key's ID.
 pub(crate) fn rotate(dir: &Path) -> Result<KeyId> {
     with_directory_context(dir, || {
         let ((store, old), masters) = (read_stored_key(dir)?, MasterKeys::get()?);

@@ -18,25 +18,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// For a single-machine cluster: the key that identifies the directory in which the addresses were published.
+/// The metadata key whose value identifies the data directory in which the node addresses were published. Used in a
+/// single-machine cluster, to detect that the directory has been copied.
 const HOME_KEY: &str = "endpoints-home";
-/// How often a node checks that the store still has its address.
+/// How often a storage node checks that the metadata store still has its address.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a member waits for a response from the address that it is about to replace.
+/// How long a member waits for a response from its previously published address before it replaces that address.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Publishes and looks up the storage nodes' addresses in the metadata store.
 pub struct Endpoints {
     pub(crate) store: Arc<dyn MetadataStore>,
     cluster: Cluster,
-    /// Whether the store is known to contain no addresses that were published in another directory.
+    /// Whether the metadata store is known to contain no node addresses that were published in another data directory.
     is_home_verified: AtomicBool,
 }
 
-/// A node's right to overwrite its address entry in the store.
+/// A storage node's permission to overwrite its address in the metadata store, obtained by checking that no other
+/// process is running as that node.
 pub(crate) struct AddressClaim {
     node: NodeId,
-    /// The address that was in the store at startup, and at which no process responded.
+    /// The node's address that was in the metadata store at startup. No process responded at it.
     stale_address: Option<NodeAddress>,
 }
 
@@ -49,16 +51,19 @@ impl Endpoints {
         })
     }
 
-    /// Claims a node's address entry, after the node has locked its directory and before it opens anything. Fails if
-    /// the node is already running elsewhere.
+    /// Checks that no other process is running as this storage node, and returns the permission to publish its address.
+    /// Call it after the node has locked its directory and before it opens anything.
     pub(crate) fn claim(&self, node: NodeId) -> Result<AddressClaim> {
         let stale_address = self.address(node);
         stale_address.iter().try_for_each(|address| self.check_address_unused(node, address))?;
         Ok(AddressClaim { node, stale_address })
     }
 
-    /// Publishes a node's address, and republishes it whenever the store loses it, until `self` is dropped. The process
-    /// exits if a duplicate took over the entry while this node was unresponsive.
+    /// Publishes a storage node's address in the metadata store. Until `self` is dropped, a thread publishes it again
+    /// whenever it is missing there.
+    ///
+    /// The process exits if another process with the same node ID has published its own address while this one was
+    /// unresponsive.
     pub(crate) fn publish(self: &Arc<Self>, mut claim: AddressClaim, address: NodeAddress) -> Result<()> {
         match self.ensure_published(&mut claim, &address) {
             Err(error @ Error::DuplicateMember { .. }) => return Err(error),
@@ -131,8 +136,8 @@ impl Endpoints {
         Ok(self.store.read(&key(node))?)
     }
 
-    /// Erases the addresses unless they were published in this directory. A node that does run here will republish its
-    /// own.
+    /// Erases the node addresses in the metadata store if they were published in another data directory, of which this
+    /// one is a copy. Any node that runs in this directory will publish its address again.
     fn erase_foreign(&self) -> Result<()> {
         let folder = self.cluster.directory.join(STORE_FOLDER).metadata()?;
         // A copy of a whole machine has the same device and inode, so include the boot ID. A chroot may have no /proc.
@@ -173,7 +178,7 @@ impl AddressDirectory for Endpoints {
     }
 }
 
-/// A single node address, and the source address to send from.
+/// An address directory with a single storage node address, and the local IP address to connect from.
 struct OneAddress(NodeAddress, IpAddr);
 
 impl AddressDirectory for OneAddress {

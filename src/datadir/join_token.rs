@@ -32,11 +32,11 @@ enum TokenCredential {
         secret: String,
         expires_s: u64,
     },
-    /// The CA key itself, as in the tokens of earlier releases.
+    /// A token of an earlier release, which contains the key of the cluster's certificate authority itself.
     Key {
         authority_key: String,
     },
-    /// No secret is needed, because Kubernetes has granted this process access to the store.
+    /// A token without a secret, for a process to which Kubernetes has granted access to the metadata store.
     #[serde(skip)]
     Access,
 }
@@ -45,7 +45,7 @@ enum TokenCredential {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Grant {
     expires_s: u64,
-    /// The token's lifetime. Earlier releases did not record it.
+    /// The join token's lifetime in seconds. Earlier releases did not record it.
     #[serde(default)]
     lifetime_s: Option<u64>,
     authority_key: SealedKey,
@@ -55,8 +55,8 @@ pub(super) struct Grant {
 #[derive(Serialize, Deserialize)]
 pub(super) struct SealedKey(String);
 
-/// Issues a join token. The first time, a member that joined under an earlier release must supply an existing token as
-/// `earlier`.
+/// Issues a join token. A member that joined under an earlier release must supply an existing token as `earlier` the
+/// first time that it issues one.
 pub(crate) fn issue(machine: &Machine, earlier: Option<&str>, lifetime_s: u64) -> Result<String> {
     let (identity, mut text) = (machine.identity()?, String::new());
     Registry::change(&machine.store()?, |registry| {
@@ -90,7 +90,7 @@ pub(crate) fn revoke_all(machine: &Machine) -> Result<()> {
 }
 
 impl Token {
-    /// Parses the argument of `--join`. For a Kubernetes URL, reads the cluster ID from the store.
+    /// Parses the argument of `--join`. For a Kubernetes URL, reads the cluster ID from the metadata store.
     pub(crate) fn resolve(text: &str) -> Result<Self> {
         if Kubernetes::is_url(text) {
             let stored = RemoteStore::new(text, &EtcdCredentials::default())?.read(REGISTRY_KEY)?;
@@ -166,13 +166,13 @@ impl Grant {
     }
 }
 
-/// When a running member first saw each grant. Grants are not deleted by the wall clock, because one member's wrong
-/// clock could then revoke all tokens.
+/// The time at which this member first saw each join token in the registry. Tokens are deleted by this age and not by
+/// the wall clock, because one member's wrong clock could otherwise revoke all tokens.
 #[derive(Default)]
 pub(super) struct GrantAges(BTreeMap<String, Instant>);
 
 impl GrantAges {
-    /// Deletes the grants that this member has seen for longer than their lifetime.
+    /// Deletes from the registry each join token that this member has known for longer than the token's lifetime.
     pub(super) fn expire(&mut self, registry: &mut Registry) {
         self.0.retain(|key, _| registry.grants.iter().any(|grant| grant.authority_key.0 == *key));
         registry.grants.retain(|grant| {

@@ -132,8 +132,9 @@ impl Machine {
         Ok(fs::File::open(&self.directory)?.sync_all()?)
     }
 
-    /// Allocates a member ID and issues a certificate. An earlier attempt whose registry write succeeded without
-    /// acknowledgement is recognised by its certificate, so it leaves behind no member that will never start.
+    /// Allocates a member ID in the registry and issues a certificate. If an earlier attempt was written to the
+    /// registry but not acknowledged, its entry is recognised by its certificate and reused. Otherwise the registry
+    /// would list a member that never starts.
     fn register(&mut self, registry: &mut Registry, token: &Token, zone: Option<char>) -> Result<()> {
         let is_node = self.is_node;
         for listed in registry.certificates.iter().filter(|listed| listed.is_node == is_node) {
@@ -237,8 +238,8 @@ impl JoinOptions {
     }
 }
 
-/// Returns this machine's address: the one that `--advertise` names, or else the one from which it reaches the store's
-/// `servers`.
+/// Returns this machine's address: the one that `--advertise` names, or else the one from which it reaches the metadata
+/// store's `servers`.
 fn find_address(advertise: Option<&str>, servers: &[String]) -> Result<IpAddr> {
     let Some(host) = advertise else { return own_address(servers, source_addresses_for) };
     if let Ok(address) = host.parse() {
@@ -261,8 +262,8 @@ fn is_local_address(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// Picks the address to advertise. A machine's own name often resolves to a loopback address, which is accepted only if
-/// the store's URL clearly shows that the whole cluster is on this machine.
+/// Picks the address at which other machines should reach this one. A machine's own name often resolves to a loopback
+/// address. That is accepted only if the metadata store's URL shows that the whole cluster is on this machine.
 fn own_address(servers: &[String], sources_towards: impl Fn(&str) -> Vec<IpAddr>) -> Result<IpAddr> {
     let is_local = |server: &String| {
         server.starts_with("localhost:") || server.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback())

@@ -22,8 +22,9 @@ const READERS: &str = "--readers";
 #[serde(default)]
 pub(crate) struct LastStart {
     pub(crate) options: Vec<StartOption>,
-    /// The options of earlier starts that this start omitted. They stay listed until they are given again or cleared
-    /// with `ctl forget-options`, because a restart after a crash does not show that the omission was intended.
+    /// The options that earlier starts had and this start omitted. They stay listed until they are given again or
+    /// cleared with `ctl forget-options`. A further start without them does not clear them, because it may be an
+    /// automatic restart after a crash.
     pub(crate) dropped: Vec<StartOption>,
 }
 
@@ -33,14 +34,14 @@ pub(crate) struct StartOption {
     name: String,
     /// The option as shell text, with any value that may be secret hidden.
     text: String,
-    /// Whether the configuration files had a different value for the setting, which applies again if the option is
-    /// omitted.
+    /// Whether the option overrode a different value in the configuration files. That value applies again if the option
+    /// is omitted.
     #[serde(default)]
     overrides_file: bool,
 }
 
 impl LastStart {
-    /// Reads the record. Returns `None` before the directory's first start under this release.
+    /// Reads the options of the directory's last start. Returns `None` before its first start under this release.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()
     }

@@ -64,7 +64,7 @@ pub struct Cluster {
     pub(crate) directory: PathBuf,
     /// The cluster's storage nodes.
     pub nodes: Vec<NodeEntry>,
-    /// This directory's member description, if the other members are on other machines.
+    /// This directory's entry as a member of a multi-machine cluster. `None` if all members run in this directory.
     pub(crate) machine: Option<Machine>,
 }
 
@@ -144,14 +144,14 @@ impl Cluster {
         Identity::load(&self.tls_dir(), member).map_err(Error::from)
     }
 
-    /// Loads the identity of a member that accepts connections. In a multi-machine cluster, the peers that it accepts
-    /// then track the registry.
+    /// Loads the TLS identity of a member that accepts connections. In a multi-machine cluster, its list of accepted
+    /// peers is kept in sync with the registry of members.
     pub fn serving_identity(&self, member: MemberName) -> Result<Identity> {
         self.machine.as_ref().map_or_else(|| self.identity(member), admission::watch)
     }
 
-    /// Loads the identity of a member that only makes outgoing connections. The peers that it accepts track the
-    /// registry while `store` is in use.
+    /// Loads the TLS identity of a member that only makes outgoing connections. Its list of accepted peers is kept in
+    /// sync with the registry of members while `store` is in use.
     pub fn client_identity(&self, member: MemberName, store: &Arc<dyn MetadataStore>) -> Result<Identity> {
         let identity = self.identity(member)?;
         Ok(if self.machine.is_some() {
@@ -161,7 +161,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the directory of storage node addresses.
+    /// Returns the lookup service for the storage nodes' addresses.
     pub fn endpoints(&self) -> Result<Arc<Endpoints>> {
         Endpoints::open(self).map(Arc::new)
     }
@@ -211,7 +211,8 @@ impl MemberLock {
         })
     }
 
-    /// Takes the writer's directory, even if another writer is running, since that one is about to be fenced.
+    /// Locks the writer's directory. If another writer holds the lock, continues without it, because that writer is
+    /// about to be fenced.
     pub fn shared(directory: &Path) -> Result<Self> {
         match Self::acquire(directory) {
             Err(Error::Lock(LockError::Held { holder, .. })) => {

@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 
 pub(crate) const STORE_FOLDER: &str = "meta";
 pub(crate) const COPY_FOLDER: &str = "meta-copy";
-/// How long a successful check of the registry is trusted when other keys are accessed.
+/// How long the check that the metadata store contains this cluster's registry stays valid. After this time it is
+/// repeated when any other key is accessed.
 const REGISTRY_CHECK_TTL: Duration = Duration::from_millis(500);
 
 /// Opens the metadata store of the cluster that a directory belongs to, in any topology.
@@ -33,8 +34,8 @@ pub(super) fn open_with_machine(dir: &Path, machine: Option<&Machine>) -> Result
     }
 }
 
-/// Checks that the store accepts writes; a full store still serves reads. Call this before giving up a writer, because
-/// appointing its successor needs a write.
+/// Checks that the metadata store accepts writes; a full store still serves reads. Call this before stopping a writer,
+/// because appointing its successor needs a write.
 pub(crate) fn check_writable(store: &dyn MetadataStore) -> Result<()> {
     const KEY: &str = "probe";
     match store.compare_and_set(KEY, store.read(KEY)?.map(|stored| stored.revision), b"written") {
@@ -60,8 +61,9 @@ fn open_file_store(folder: &Path) -> Result<SharedFileMetadata> {
         .context(format!("metadata in \"{}\"", folder.display()))
 }
 
-/// Writes a member's local copy back to a store that has lost its data. With `url`, the member uses that store from now
-/// on. Other members then add any newer records that they have, and the writer adds the volume layout.
+/// Writes a member's local copy of the metadata back to a metadata store that has lost its data. With `url`, the member
+/// uses the store at that URL from now on. Other members then add any newer records that they have, and the writer adds
+/// the volume layout.
 pub(crate) fn rebuild(dir: &Path, url: Option<&str>) -> Result<()> {
     match Topology::detect(dir)? {
         Topology::Machine(machine) => {
@@ -96,8 +98,8 @@ fn restore_registry(ClusterStore { remote, url, cluster, .. }: &ClusterStore, di
     }
 }
 
-/// A remote metadata store that is treated as down while it lacks this cluster's registry. Members never fill an empty
-/// store on their own, because the real store may still exist elsewhere.
+/// A remote metadata store that is treated as unavailable while it lacks this cluster's registry of members. Members
+/// never refill an empty store automatically, because the real store may still exist elsewhere.
 #[derive(Clone)]
 pub(crate) struct ClusterStore {
     remote: Arc<RemoteStore>,
@@ -111,7 +113,8 @@ impl ClusterStore {
         Self { remote: Arc::new(remote), url: url.into(), cluster, checked_at: Arc::default() }
     }
 
-    /// Like [`check_writable`], but adds nothing to the store's history.
+    /// Checks that the metadata store accepts writes. Unlike [`check_writable`], it adds nothing to the store's
+    /// history.
     pub(crate) fn probe(&self) -> Result<(), MetadataError> {
         self.check_registry(true).and_then(|()| self.remote.probe())
     }
@@ -120,8 +123,8 @@ impl ClusterStore {
         self.remote.servers()
     }
 
-    /// Returns a value that differs between two reads if any key has changed. Returns `None` if the store does not
-    /// support that.
+    /// Returns a number that changes whenever any key in the metadata store changes. Returns `None` for etcd, for which
+    /// it is not available.
     pub(super) fn last_write_seen(&self) -> Option<u64> {
         match &*self.remote {
             RemoteStore::Kubernetes(kubernetes) => kubernetes.last_write_seen(),

@@ -20,8 +20,8 @@ pub(crate) struct NewCluster {
 }
 
 impl NewCluster {
-    /// Creates the cluster in the store at `url`. Returns the join token, or `None` if the store already contains a
-    /// cluster.
+    /// Creates the cluster in the metadata store at `url`. Returns the join token, or `None` if the store already
+    /// contains a cluster.
     pub(crate) fn create(&self, url: &str) -> Result<Option<String>> {
         let connect = || RemoteStore::new(url, &EtcdCredentials::default().with_environment());
         let store = connect()?;

@@ -23,7 +23,7 @@ pub(crate) struct ServerOptions {
     pub(crate) copies: Option<Copies>,
     /// The PostgreSQL version of a new volume. For an existing volume, it must match.
     pub(crate) postgres_version: Option<PostgresVersion>,
-    /// The requested mode.
+    /// Whether the cluster is to run as one process or several.
     pub(crate) mode: Mode,
     pub(crate) readers: u16,
     /// Whether `--readers` was given, which distinguishes `--readers 0` from an omitted option.

@@ -35,8 +35,9 @@ pub(crate) struct Process {
     start_ticks: u64,
 }
 
-/// Opens the lock file, so that this member can be found before it holds a lock, such as while it waits for etcd or a
-/// backtrack. The effect lasts while the result lives.
+/// Opens the directory's lock file, so that `redoubt stop` and other commands can find this process before it holds the
+/// lock, for example while it waits for etcd or a backtrack. The process can be found as long as the returned file is
+/// open.
 pub(crate) fn make_discoverable(dir: &Path) -> Option<File> {
     File::options().write(true).open(dir.join(LOCK_FILE)).ok()
 }
@@ -125,8 +126,8 @@ impl Process {
         Some(Self { pid, kind, arguments, start_ticks })
     }
 
-    /// Returns whether the process has one of `files` open for writing, or locked. Paths differ between containers, so
-    /// they are compared only to tell hard links apart.
+    /// Returns whether the process has one of `files` open for writing, or locked. Files are matched by inode, because
+    /// paths differ between containers. Paths are compared only for a file that has several hard links.
     fn holds_any(&self, files: &[(PathBuf, Metadata)]) -> bool {
         entries(Path::new(&format!("/proc/{}/fd", self.pid))).any(|descriptor| {
             let Ok(open) = descriptor.metadata() else { return false };
@@ -141,16 +142,16 @@ impl Process {
     }
 }
 
-/// Returns whether a descriptor is writable or locked. Merely being open is not enough: other programs, such as backup
-/// tools, also have a `start` command and may read the file.
+/// Returns whether a file descriptor is writable or locked. An open descriptor alone does not identify a cluster
+/// member, because other programs, such as backup tools, also have a `start` command and may read the file.
 fn is_writable_or_locked(descriptor: &Path) -> bool {
     let details = descriptor.with_file_name("../fdinfo").join(descriptor.file_name().unwrap_or_default());
     descriptor.symlink_metadata().is_ok_and(|link| !link.permissions().readonly())
         || fs::read_to_string(details).is_ok_and(|details| details.contains("\nlock:"))
 }
 
-/// Returns a process's start time, or `None` once it has exited. Its main thread may be a zombie before its other
-/// threads have exited.
+/// Returns a process's start time in clock ticks, or `None` once all its threads have exited. A zombie main thread is
+/// not enough, because other threads may still be running.
 fn start_ticks(pid: Pid) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = Vec::from_iter(stat.rsplit_once(')')?.1.split_whitespace());

@@ -24,8 +24,8 @@ pub(crate) struct Registry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) postgres_version: Option<u32>,
     pub(crate) nodes: Vec<NodeEntry>,
-    /// For a single-copy cluster: the nodes that were never passed to `ctl node add`. They store nothing, unless the
-    /// volume was created on them.
+    /// For a single-copy cluster: the IDs of the nodes that have joined but were never enabled with `ctl node add`.
+    /// They store no segments, unless the volume was created on them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) never_added: BTreeSet<u16>,
     pub(super) last_node: u16,
@@ -36,13 +36,14 @@ pub(crate) struct Registry {
     pub(super) grants: Vec<Grant>,
     /// Whether to reject the tokens of earlier releases, which contain the CA key and never expire.
     pub(super) refuses_key_tokens: bool,
-    /// The unencrypted CA key. Only stored in a Kubernetes Secret, where permission to modify the Secret takes the
-    /// place of a token.
+    /// The unencrypted key of the cluster's certificate authority. It is stored only if the metadata store is a
+    /// Kubernetes Secret, where permission to modify the Secret replaces the join token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) authority_key: Option<String>,
 }
 
-/// A member's certificate. Other members accept only those that are listed.
+/// A member's certificate, as listed in the registry. Members accept connections only from peers whose certificates are
+/// listed.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Certificate {
     pub(super) is_node: bool,
@@ -60,8 +61,8 @@ impl Registry {
         Self::decode(&store.read(REGISTRY_KEY)?.ok_or("the cluster's registry is missing")?.value)
     }
 
-    /// Applies a change, retrying on conflict, and drops the certificates of removed members. Returns the updated
-    /// registry.
+    /// Applies a change to the stored registry, retrying on conflict, and drops the certificates of removed members.
+    /// Returns the updated registry.
     pub(crate) fn change(
         store: &dyn MetadataStore,
         mut change: impl FnMut(&mut Self) -> Result<()>,

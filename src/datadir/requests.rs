@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a process is pinged while it works on a long request.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(5);
-/// How long a process may go without responding to pings, or to a request that needs no work.
+/// How long a process may go without responding to pings, or to a trivial request, before the request fails.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REQUEST_BYTES: u64 = 1 << 20;
 

@@ -98,8 +98,10 @@ pub(crate) fn load_settings(start: &ServerOptions, made: bool) -> Result<Setting
 }
 
 /// Returns the default `shared_buffers`: a quarter of this instance's share of the machine's memory, and no less than
-/// PostgreSQL's default. PostgreSQL can do with less, because a page that is not in its buffers is one system call away
-/// in the kernel's cache. Here such a page is on the storage nodes.
+/// PostgreSQL's default.
+///
+/// PostgreSQL needs less, because it can usually read a missing page from the kernel's cache. Here a missing page must
+/// be read from the storage nodes.
 fn default_shared_buffers(share_kib: u64) -> String {
     const MIN_MIB: u64 = 128;
     format!("{}MB", (share_kib / 4 / 1024).max(MIN_MIB))
@@ -177,8 +179,8 @@ pub(crate) fn load_rules(
     Ok(AuthRules { hba, tls, ident, token_secret: Some(Box::new(move || credentials.token_secret())) })
 }
 
-/// Loads a storage node's settings from its own command line and the cluster's configuration file, which exists from
-/// the time a cluster starts being created.
+/// Loads a storage node's settings from its command line and the cluster's configuration file. That file is written at
+/// the very start of the cluster's creation.
 pub(crate) fn load_for_node(directory: &Path, arguments: &[String]) -> Result<Settings> {
     let mut settings = Settings::default();
     load_file(&mut settings, directory)?;
@@ -295,7 +297,7 @@ pub(crate) fn shard_options(settings: &Settings) -> Result<ShardOptions> {
 
 /// Gives the shard caches of a node on a dedicated machine 1/32 of the memory: half for pages, and half for log blocks.
 pub(crate) fn size_node_caches(options: &mut ShardOptions, shards: usize) {
-    /// The size of a block of records, including its share of the index.
+    /// The size of a block of log records in the cache, including its share of the index.
     const BLOCK_BYTES: usize = 32 << 10;
     let half_bytes = available_memory_bytes() as usize / 64 / shards.max(1);
     options.cached_pages = options.cached_pages.max(half_bytes / redoubt_page::PAGE_BYTES);
@@ -308,8 +310,8 @@ pub(crate) fn node_prefetch_bytes(shards: usize) -> usize {
     (available_memory_bytes() as usize / 128 / shards.max(1)).min(128 << 20)
 }
 
-/// Returns the memory in which an embedded cluster keeps records that await coalescing. One copy in memory is smaller
-/// than six in the kernel's cache.
+/// Returns the size of the cache in which an embedded cluster keeps log records until they are coalesced. Its six
+/// storage nodes share this cache, so it takes less memory than six copies in the kernel's cache would.
 fn embedded_record_cache_bytes(settings: &Settings) -> usize {
     let bytes = |parameter| usize::try_from(settings.int(parameter) * 1024).ok().filter(|bytes| *bytes > 0);
     let buffer_bytes = settings.int(Parameter::SharedBuffers) as usize * redoubt_page::PAGE_BYTES;
@@ -364,7 +366,7 @@ pub(crate) fn is_scaling(settings: &Settings) -> bool {
     settings.int(Parameter::PauseAfter) > 0 || settings.int(Parameter::MaxReaders) > 0
 }
 
-/// Fails if autoscaling is configured. For servers that have no router to control it.
+/// Fails if autoscaling is configured. Used by servers without a router, because autoscaling needs one.
 pub(crate) fn check_no_scaling(settings: &Settings) -> Result<()> {
     match is_scaling(settings) {
         true => Err("redoubt.pause_after_s and redoubt.max_readers need redoubt start --processes".into()),

@@ -48,14 +48,18 @@ pub(crate) const ARCHIVE_SETTINGS: [Parameter; 11] = [
 
 const STORE_KEY: &str = "configuration";
 const REPLICA_FILE: &str = "configuration.json";
-/// The maximum size of the record, well below etcd's limit for one request.
+/// The maximum size of the shared configuration record in the metadata store. It is well below etcd's limit for one
+/// request.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-/// The first of the record's keys that do not come from files. This prefix is followed by the ID of the member that
-/// reloaded, so that a later reload does not hide one that was made while the store was unreachable.
+/// The prefix of the shared configuration's keys that record reloads. The ID of the member that reloaded follows it.
+/// Each member has its own key, so that a later reload does not hide one that was made while the metadata store was
+/// unreachable.
 const RELOAD_PREFIX: &str = "reload/";
-/// The record key whose value is the master key's ID, or [`OFF`].
+/// The key in the shared configuration whose value is the ID of the cluster's master key, or [`ENCRYPTION_OFF`] if it
+/// is not encrypted.
 const ENCRYPTION_KEY: &str = "encryption";
-/// The record key prefix for command-line settings. The name of one of [`ARCHIVE_SETTINGS`] follows it.
+/// The prefix of the shared configuration's keys for settings given on a command line. The name of one of
+/// [`ARCHIVE_SETTINGS`] follows it.
 const COMMAND_LINE_PREFIX: &str = "command line/";
 const OFF: &str = "off";
 /// The initial `pg_hba.conf` of a joining directory, which rejects all clients.
@@ -65,14 +69,17 @@ local all all reject
 host all all all reject
 ";
 
-/// How much a synchronisation does. Each level includes the previous ones.
+/// How much a synchronisation of the local configuration files with the cluster's configuration does. Each level
+/// includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SyncScope {
-    /// Writes the cluster's changes to the local files.
+    /// Writes other members' configuration changes to the local files.
     Receive,
-    /// Also publishes edits of the local files. If there are any, all instances reload.
+    /// Receives other members' changes, and publishes edits of the local files. If there are any edits, all instances
+    /// reload.
     PublishEdits,
-    /// Also makes all instances reload, whether or not there are edits.
+    /// Receives other members' changes, publishes edits of the local files, and makes all instances reload even if
+    /// there are no edits.
     Reload,
 }
 
@@ -103,8 +110,8 @@ pub(crate) struct SharedConfig {
     member: Option<(Machine, Arc<dyn MetadataStore>)>,
 }
 
-/// Rejects a new member whose encryption differs from the cluster's. The first member determines the encryption, and
-/// gives the cluster the default access rules.
+/// Fails if a new member's encryption differs from the cluster's. The first member determines the cluster's encryption,
+/// and also stores the default access rules.
 pub(crate) fn admit_member(store: &dyn MetadataStore) -> Result<()> {
     let own = encryption_of_process()?;
     let is_new = !Placement::exists(store)?;
@@ -141,8 +148,8 @@ pub(crate) fn publish(dir: &Path) -> Result<()> {
     publish_unchecked(dir)
 }
 
-/// Like [`publish`], but without validation. For restored files, which may name certificates that have not been copied
-/// in yet.
+/// Like [`publish`], but without validation. Used for restored configuration files, which may name certificates that
+/// have not been copied into the directory yet.
 pub(crate) fn publish_unchecked(dir: &Path) -> Result<()> {
     let files = SharedFile::read_all(dir)?;
     SharedConfig::for_directory(dir)?.change(|record, author| {
@@ -165,7 +172,7 @@ pub(crate) fn archive_arguments(dir: &Path) -> Result<Vec<(String, String)>> {
 }
 
 impl SharedConfig {
-    /// Opens the shared configuration for an instance. The store is not contacted yet.
+    /// Opens the shared configuration for an instance. The metadata store is not contacted yet.
     pub(crate) fn open(start: &ServerOptions) -> Result<Self> {
         let connect = |machine: Machine| machine.store().map(|store| (machine, Arc::new(store) as _));
         Ok(Self { start: start.clone(), member: Machine::read(&start.directory)?.map(connect).transpose()? })
@@ -180,8 +187,8 @@ impl SharedConfig {
         self.member.is_some()
     }
 
-    /// Synchronises the files with the record. If the store is unreachable, edits take effect locally and wait in the
-    /// replica.
+    /// Synchronises the local configuration files with the cluster's configuration in the metadata store. If the store
+    /// is unreachable, edits take effect locally and are kept in the local replica to be published later.
     pub(crate) fn synchronise(&self, scope: SyncScope) -> Result<ReloadMark> {
         if !self.spans_machines() && scope < SyncScope::Reload {
             return self.poll();
@@ -196,7 +203,8 @@ impl SharedConfig {
         Ok(reload_mark(&record))
     }
 
-    /// Receives remote changes, and sends the store any that it lacks. If there are neither, this costs one read.
+    /// Receives other members' configuration changes, and publishes any local changes that the metadata store lacks. If
+    /// there are none of either, this costs one read of the store.
     pub(crate) fn poll(&self) -> Result<ReloadMark> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         match &self.member {
@@ -207,7 +215,7 @@ impl SharedConfig {
         }
     }
 
-    /// Applies an ALTER SYSTEM change. A shared setting is in the store before this returns.
+    /// Applies an ALTER SYSTEM change. A cluster-wide setting is written to the metadata store before this returns.
     pub(crate) fn alter_system(&self, change: &SystemChange<'_>) -> Result<()> {
         let shared_key = |name: &str| files::key_of(AUTO_FILE, name).filter(|_| self.spans_machines());
         match *change {
@@ -232,13 +240,14 @@ impl SharedConfig {
         }
     }
 
-    /// Returns the differences from the configuration in the store. Changes nothing.
+    /// Returns how this directory's configuration differs from the cluster's current configuration in the metadata
+    /// store. Changes nothing.
     pub(crate) fn differences_from_store(&self) -> Result<Vec<Difference>> {
         let Some((_, store)) = &self.member else { return Ok(Vec::new()) };
         self.differences_from(Some(read(&**store)?.1))
     }
 
-    /// Returns the differences from the record as it was last received.
+    /// Returns how this directory's configuration differs from the cluster's configuration as it was last received.
     pub(crate) fn differences(&self) -> Result<Vec<Difference>> {
         self.differences_from(None)
     }
@@ -285,7 +294,7 @@ impl SharedConfig {
         Ok(found)
     }
 
-    /// Applies a change to the store, and then to the files.
+    /// Applies a change to the cluster's configuration in the metadata store, and then to the local files.
     fn change(&self, change: impl Fn(&mut Record, Author)) -> Result<()> {
         let stored = self
             .merge_into_store(|record| change(record, self.author()))
@@ -293,7 +302,8 @@ impl SharedConfig {
         self.reconcile(Some(&stored), SyncScope::Receive).map(drop)
     }
 
-    /// Merges the replica into the store and applies `change`. No lock is held, because the store may hang.
+    /// Merges the local replica of the configuration into the metadata store, and applies `change` to the result. No
+    /// lock is held meanwhile, because the store may hang.
     fn merge_into_store(&self, change: impl Fn(&mut Record)) -> Result<Record> {
         let known = read_replica(&self.start.directory)?.unwrap_or_default().record;
         let Some((_, store)) = &self.member else { return Ok(known) };
@@ -303,8 +313,8 @@ impl SharedConfig {
         })
     }
 
-    /// Reconciles the files with the record. The replica is saved after the files, so after a crash between the two,
-    /// the files already match the changes that are received again.
+    /// Reconciles the local configuration files with the cluster's configuration. The files are saved before the local
+    /// replica. After a crash between the two, the same changes are received again, and the files already match them.
     fn reconcile(&self, stored: Option<&Record>, scope: SyncScope) -> Result<Record> {
         let (dir, _lock) = (&self.start.directory, self.lock()?);
         let before = read_replica(dir)?;
@@ -387,8 +397,8 @@ impl SharedConfig {
         if is_changed { file.save() } else { Ok(()) }
     }
 
-    /// Records this member's encryption. A cluster with any encrypted member is encrypted, and its master key is the
-    /// one that a member last rotated to.
+    /// Records this member's encryption in the shared configuration. The cluster counts as encrypted if any member is.
+    /// Its master key is the one that any member most recently rotated to.
     fn record_encryption(&self, replica: &mut Replica) -> Result<()> {
         let own = self.own_encryption()?;
         replica.record.seed(ENCRYPTION_KEY, &own, if own == OFF { DEFAULT_STAMP } else { INHERITED_STAMP });
@@ -439,8 +449,9 @@ impl SharedConfig {
     }
 }
 
-/// Initialises a replica. A directory that predates the shared record keeps the values in its files, and contributes
-/// them where the cluster has no better value.
+/// Initialises a directory's local replica of the cluster's configuration. A directory created before the configuration
+/// was shared keeps the values in its files. It also contributes them to the cluster, for settings that have no value
+/// there yet or only a default.
 fn initialise_replica(replica: &mut Replica, files: &[SharedFile], offers: impl Fn(&SharedFile) -> bool) {
     replica.seen = files.iter().flat_map(SharedFile::values).collect();
     replica.keeps_own = replica.seen.get(HBA_FILE).is_none_or(|rules| rules != REJECT_ALL_RULES);

@@ -23,12 +23,13 @@ const STAGING_DIR: &str = "unfinished-restore";
 const MOVING_FILE: &str = "MOVING";
 pub(crate) const DOWNLOADS_DIR: &str = "restore-downloads";
 
-/// Returns whether a directory has an attempt that is in progress or was interrupted.
+/// Returns whether a restore, clone or salvage into this directory is in progress or was interrupted.
 pub(crate) fn has_unfinished_attempt(dir: &Path) -> bool {
     dir.join(STAGING_DIR).exists() && !dir.join(VERSION_FILE).exists()
 }
 
-/// Fails if the directory has an unfinished attempt. A server calls this before it touches anything.
+/// Fails if a restore, clone or salvage into this directory is unfinished. A server calls this before it changes
+/// anything.
 pub(crate) fn check_no_unfinished_attempt(dir: &Path) -> Result<()> {
     if has_unfinished_attempt(dir) {
         let dir = dir.display();
@@ -40,7 +41,7 @@ pub(crate) fn check_no_unfinished_attempt(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless the directory is missing or empty, ignoring the remains of an interrupted attempt.
+/// Fails unless the directory is missing or empty, ignoring the files left by an interrupted restore, clone or salvage.
 pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     let moved = moved_names(dir);
     let is_left_over = |name: &OsString| name == STAGING_DIR || name == DOWNLOADS_DIR || moved.contains(name);
@@ -53,7 +54,8 @@ pub(crate) fn check_empty(dir: &Path) -> Result<()> {
     }
 }
 
-/// Returns the entries that an interrupted attempt has already moved into `dir`.
+/// Returns the names of the entries that an interrupted restore, clone or salvage has already moved from the staging
+/// subdirectory into `dir`.
 fn moved_names(dir: &Path) -> Vec<OsString> {
     let folder = dir.join(STAGING_DIR);
     // Once the version file has been moved, a server may have run here.
@@ -103,7 +105,8 @@ impl Staging {
         Ok(self.folder.clone())
     }
 
-    /// Removes everything that this or an earlier attempt has created, except the downloads.
+    /// Removes everything that this or an earlier restore, clone or salvage has created in the directory, except the
+    /// downloaded objects.
     pub(crate) fn discard(&self) -> io::Result<()> {
         for name in moved_names(&self.dir) {
             fs::rename(self.dir.join(&name), self.folder.join(&name))?;
@@ -117,8 +120,8 @@ impl Staging {
         if self.folder.exists() { fs::remove_dir_all(&self.folder) } else { Ok(()) }
     }
 
-    /// Resolves an interrupted attempt that cannot be repeated: moves its result up if that is known to be complete,
-    /// and discards it otherwise.
+    /// Cleans up after an interrupted restore, clone or salvage that cannot be repeated. Moves its result into the
+    /// target directory if that result is known to be complete, and discards it otherwise.
     pub(crate) fn finish_or_discard(&self) -> io::Result<()> {
         // Releases up to 0.4.0 did not write the list.
         let was_moving = self.folder.join(MOVING_FILE).exists() || check_empty(&self.dir).is_err();

@@ -33,7 +33,7 @@ pub(crate) struct SupervisorInfo {
     pub(crate) run: u64,
     /// The path of the binary that members are started from.
     pub(crate) binary: PathBuf,
-    /// The first line of `redoubt formats --all`.
+    /// The format and protocol versions that the supervisor's binary writes: the first line of `redoubt formats --all`.
     pub(crate) formats: String,
     /// The settings given on the command line.
     pub(crate) settings: Vec<String>,

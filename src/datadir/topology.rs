@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// The file that marks a directory as a standby and names the archive that it follows. It is deliberately not
-/// PostgreSQL's `standby.signal`, which people create by hand, because a promotion replaces any volume that it finds.
+/// PostgreSQL's `standby.signal`. People create that file by hand, and a directory marked by mistake would lose its
+/// data, because a promotion replaces any existing volume.
 pub(crate) const PRIMARY_FILE: &str = "primary_archive";
 
 /// Where the members of a directory's cluster run.
@@ -25,8 +26,8 @@ pub(crate) enum Topology {
     Processes,
     /// The directory is one member of a multi-machine cluster.
     Machine(Machine),
-    /// The directory follows an archive, and gets a volume of this mode when it is promoted. It may have joined a
-    /// multi-machine cluster for that purpose.
+    /// The directory is a standby that follows an archive. `Mode` is the mode of the volume that a promotion will
+    /// create. `Machine` is set if the standby has joined a multi-machine cluster in which to create that volume.
     Standby(Mode, Option<Machine>),
 }
 
@@ -34,8 +35,8 @@ pub(crate) enum Topology {
 pub(crate) struct DataDirectory {
     path: PathBuf,
     topology: Topology,
-    /// The cluster description, read on first use. In a multi-machine cluster that needs the metadata store, and some
-    /// commands must work without it.
+    /// The cluster description, read on first use. It is read lazily because in a multi-machine cluster it comes from
+    /// the metadata store, and some commands must work while that is down.
     cluster: OnceLock<Cluster>,
 }
 
@@ -63,7 +64,8 @@ impl DataDirectory {
         if self.machine().is_some() { Mode::Processes } else { self.topology.mode() }
     }
 
-    /// Same as [`Topology::machine`], so it also covers a standby.
+    /// Returns the directory's member description, if it has joined a multi-machine cluster. Unlike [`Self::member`],
+    /// this includes a standby.
     pub(crate) fn machine(&self) -> Option<&Machine> {
         self.topology.machine()
     }
@@ -83,8 +85,8 @@ impl DataDirectory {
         if let Topology::Machine(machine) = &self.topology { Some(machine) } else { None }
     }
 
-    /// Returns the directory with the sockets of a local member. The writer's is the same whichever instance has that
-    /// role.
+    /// Returns the directory that contains a local member's sockets. For the writer, it is the same directory whichever
+    /// instance has that role.
     pub(crate) fn member_dir(&self, member: MemberName) -> PathBuf {
         match self.topology {
             Topology::Embedded => self.path.clone(),

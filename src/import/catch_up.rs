@@ -11,8 +11,8 @@ use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The subscription counts as stuck after this many errors without progress, or after [`MAX_DISCONNECTED_TIME`] without
-/// a connection.
+/// The number of apply errors without progress after which the subscription counts as stuck. It also counts as stuck
+/// after [`MAX_DISCONNECTED_TIME`] without a connection.
 const MAX_APPLY_ERRORS: u64 = 4;
 const MAX_DISCONNECTED_TIME: Duration = Duration::from_secs(120);
 

@@ -11,7 +11,8 @@ use redoubt_version::PostgresVersion;
 
 const OLDEST_SOURCE_VERSION: u32 = 13;
 
-/// Lists the tables and sequences that the role cannot read in full, each by its object name and its SQL name.
+/// A query for the tables and sequences that the current role cannot read in full. It returns each one's name as used
+/// in import messages, and its SQL name.
 pub(super) const UNREADABLE_RELATIONS: &str = "
     SELECT concat_ws(' ', CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, nspname, relname), c.oid::regclass
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace

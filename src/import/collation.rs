@@ -9,15 +9,15 @@ use redoubt_functions::collation::Version;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// Lists the collations of user columns that do not sort by code point, other than the database's default.
+/// A query for the collations of user columns that do not sort by code point, other than the database's default
+/// collation.
 const NAMED_COLLATIONS: &str = "
     SELECT o.oid, o.oid::regcollation, CASE collprovider WHEN 'i' THEN 'icu' ELSE 'libc' END,
         coalesce(j ->> 'colllocale', j ->> 'colliculocale', collcollate)
     FROM pg_collation o, to_jsonb(o) j
     WHERE collisdeterministic AND (collprovider = 'i' OR collprovider = 'c' AND strpos(collcollate, '_') > 0)
       AND o.oid IN (SELECT attcollation FROM pg_attribute WHERE attrelid >= 16384)";
-/// The sample size for each collation: the number of columns, largest tables first, and the number of values per
-/// column.
+/// The number of columns whose values are sampled for each collation. Columns of the largest tables are chosen first.
 const SAMPLED_COLUMNS: usize = 100;
 const SAMPLED_VALUES: usize = 200;
 

@@ -11,8 +11,8 @@ use std::path::PathBuf;
 pub(crate) const SOURCE_PASSWORD: &str = "REDOUBT_SOURCE_PASSWORD";
 pub(crate) const TARGET_PASSWORD: &str = "REDOUBT_TARGET_PASSWORD";
 
-/// The environment variables that supply the source's connection parameters. Those that the client does not support are
-/// listed so that they are rejected.
+/// The environment variables that supply the source's connection parameters. The list includes variables that this
+/// client does not support, so that they cause an error instead of being ignored.
 pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
     (SOURCE_PASSWORD, "password"),
     ("PGPASSWORD", "password"),
@@ -37,7 +37,8 @@ pub(super) const SOURCE_VARIABLES: &[(&str, &str)] = &[
 /// or a database has set.
 const TEXT_FORMAT_OPTIONS: &str = "-c bytea_output=hex -c lc_monetary=C -c standard_conforming_strings=on -c timezone=UTC \
                           -c quote_all_identifiers=off -c xmloption=content -c array_nulls=on";
-/// The setup of every import session. With `row_security` off, a policy that would hide rows raises an error.
+/// The SQL that sets up every import session. It turns `row_security` off, so that a policy that would hide rows raises
+/// an error instead.
 const SESSION_SETUP: &str =
     "SET default_transaction_read_only = off; SET default_transaction_isolation = 'read committed';
     SET row_security = off; SET client_min_messages = error; SET synchronous_commit = local;
@@ -45,7 +46,7 @@ const SESSION_SETUP: &str =
         'transaction_timeout', 'idle_session_timeout', 'idle_in_transaction_session_timeout')";
 const TARGET_SESSION_SETUP: &str =
     "SET search_path = ''; SET check_function_bodies = off; SET session_replication_role = replica";
-/// Keeps statements that contain passwords out of the server's log and statistics.
+/// The SQL that keeps the session's statements, which may contain passwords, out of the server's log and statistics.
 const DISABLE_STATEMENT_LOGGING: &str =
     "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
     SET pg_stat_statements.track_utility = off";
@@ -167,13 +168,13 @@ impl Connection {
         self.remote.major_version
     }
 
-    /// Returns whether the server's major version has a behavior.
+    /// Returns whether the server's major version has the given version-dependent behavior.
     pub(super) fn has_behavior(&self, behavior: Behavior) -> bool {
         self.major_version() >= behavior.since()
     }
 
-    /// Returns whether the server's subscriptions record their errors and accept settings. Those of PostgreSQL and of
-    /// older clusters do not.
+    /// Returns whether the server's subscriptions record their errors and accept settings. PostgreSQL and older Redoubt
+    /// releases support neither.
     pub(super) fn has_subscription_extras(&mut self) -> Result<bool> {
         self.is_true("to_regproc('pg_catalog.redoubt_subscription_errors') IS NOT NULL")
     }

@@ -14,17 +14,17 @@ use redoubt_error::code;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Lists the source database's open and prepared transactions that have written something. Any role can read these
-/// columns. Autovacuum workers are excluded because they have no user.
+/// A query for the source database's open and prepared transactions that have written something. It uses only columns
+/// that any role can read. It skips autovacuum workers, which it recognises by their having no user.
 const OPEN_WRITE_TRANSACTIONS: &str = "
     SELECT backend_xid::text, 'process ' || pid FROM pg_stat_activity
     WHERE datname = current_database() AND backend_xid IS NOT NULL AND usesysid IS NOT NULL
     UNION ALL SELECT transaction::text, 'prepared transaction ' || gid FROM pg_prepared_xacts WHERE database = current_database()";
 const CURRENT_SNAPSHOT: &str = "SELECT pg_current_snapshot()";
-/// How many times the source is re-read because a transaction committed during the previous read.
+/// The maximum number of times that the source is read again because a transaction committed during the previous read.
 const MAX_REREADS: usize = 2;
 const SEQUENCES_PER_QUERY: usize = 256;
-/// Generates the statements that drop and re-create the foreign keys between partitioned tables.
+/// A query that generates the statements to drop and re-create the foreign keys between partitioned tables.
 const PARTITIONED_FOREIGN_KEYS: &str = "
     SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname),
         format('ALTER TABLE %s ADD CONSTRAINT %I %s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L;',
@@ -43,7 +43,8 @@ pub(crate) struct VerificationSummary {
 
 /// The verified contents of the target, which the source must still match.
 pub(super) struct VerifiedContents {
-    /// The source's snapshot from before the comparison. As long as it stays the same, no transaction has committed.
+    /// The source's snapshot from before the comparison. If the source still reports the same snapshot, no transaction
+    /// has committed since.
     snapshot: Option<[String; 1]>,
     checksums: Vec<Checksum>,
     large_objects: LargeObjects,
@@ -145,8 +146,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Attaches new partitions. One whose rows reference another new partition is attached after that one. If they
-    /// reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
+    /// Attaches new partitions. A partition whose rows reference another new partition is attached after that one. If
+    /// two reference each other, the foreign keys are dropped and re-created, which scans the whole tables.
     fn attach_partitions(&mut self, mut entries: Vec<&Entry>) -> Result<()> {
         loop {
             let mut postponed = Vec::new();
@@ -383,7 +384,8 @@ impl Import<'_> {
     }
 }
 
-/// Sorts indexes first. A new partition needs its own indexes before it is attached, or attaching it would create them.
+/// Sorts the entries so that indexes come first. A new partition's indexes must exist before it is attached, because
+/// attaching it would otherwise create them implicitly.
 pub(super) fn sort_indexes_first(entries: &mut [&Entry]) {
     entries.sort_by_key(|entry| entry.stage != Stage::Index);
 }

@@ -24,13 +24,13 @@ struct DryRun<'r, 'a> {
     import: &'r mut Import<'a>,
     schema: &'r Schema,
     findings: Vec<Finding>,
-    /// The IDs of the entries that could not be created.
+    /// The IDs of the schema entries that could not be created.
     failed: BTreeSet<i64>,
     skipped: usize,
     /// Whether the target's rows differ from those that it will have at the cutover.
     lacks_rows: bool,
-    /// Whether the dry run is in another database, which lacks the linguistic collation of the database that the import
-    /// will create.
+    /// Whether the dry run lacks the linguistic collation that the imported database will have. That happens when the
+    /// database does not exist yet, so that the dry run uses another one.
     lacks_collation: bool,
 }
 
@@ -89,7 +89,8 @@ impl DryRun<'_, '_> {
         self.findings.push(Finding::Problem(text.to_string()));
     }
 
-    /// Records a failed step. A data error is only a note if the dry run lacks rows, since that may be the cause.
+    /// Records a failed step as a problem. If the dry run has only some of the rows, a data error is recorded as a note
+    /// instead, because the missing rows may have caused it.
     fn add_failure(&mut self, what: &str, error: &Error) {
         if self.note_if_due_to_collation(what, error) {
             return;
@@ -105,8 +106,8 @@ impl DryRun<'_, '_> {
         });
     }
 
-    /// Records a note, and returns true, if the error may be due to the missing collation. Check constraints and
-    /// partition bounds may hold only under the right sort order.
+    /// If the error may be caused by the dry run's lack of the database's collation, records it as a note and returns
+    /// true. Check constraints and partition bounds may hold only under the right sort order.
     fn note_if_due_to_collation(&mut self, what: &str, error: &Error) -> bool {
         let states = [code::CHECK_VIOLATION, code::INVALID_OBJECT_DEFINITION];
         let may_be = self.lacks_collation && sqlstate_of(error).is_some_and(|state| states.contains(&state));

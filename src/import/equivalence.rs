@@ -42,7 +42,8 @@ fn normal_form(sql: &str) -> Option<Vec<Part<'_>>> {
     (lexed.error.is_none() && outer.is_empty()).then_some(parts)
 }
 
-/// Turns `ARRAY[(a)::t, (b)::t]` back into `(ARRAY[a, b])::t[]`, which is how `varchar IN (a, b)` is printed at first.
+/// Turns `ARRAY[(a)::t, (b)::t]` into `(ARRAY[a, b])::t[]`. PostgreSQL prints `varchar IN (a, b)` in the second form,
+/// and in the first after a dump and reload.
 fn cast_array<'a>(parts: &[Part<'a>]) -> Option<Vec<Part<'a>>> {
     let [Token("ARRAY"), Brackets(elements)] = parts else { return None };
     let (mut values, mut common) = (Vec::new(), None);
@@ -70,8 +71,8 @@ fn flattened(mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
     parts
 }
 
-/// Returns the name of the only FROM item of a view. From PostgreSQL 16 on, its columns are printed without that
-/// qualifier.
+/// Returns the name of a view's FROM item, if it has exactly one. PostgreSQL 16 and later print such a view's columns
+/// without that name as a qualifier.
 fn only_relation<'a>(parts: &[Part<'a>]) -> Option<&'a str> {
     const CLAUSES: [&str; 11] =
         ["WHERE", "GROUP", "HAVING", "WINDOW", "ORDER", "LIMIT", "OFFSET", "FETCH", "FOR", "WITH", ";"];
@@ -81,8 +82,8 @@ fn only_relation<'a>(parts: &[Part<'a>]) -> Option<&'a str> {
     (head.contains(&Token("VIEW")) && !item.contains(&Token(","))).then_some(name)
 }
 
-/// Removes the qualifier `relation` from column references. Subqueries keep it in all versions, and a schema with the
-/// same name as the relation is kept too.
+/// Removes the qualifier `relation` from column references. It is not removed in subqueries, where all PostgreSQL
+/// versions print it, or where it names a schema.
 fn unqualified<'a>(mut parts: &[Part<'a>], relation: &str) -> Vec<Part<'a>> {
     let mut result = Vec::new();
     loop {

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// The keys of two advisory locks on the target: a run holds the first exclusively, and its jobs share the second.
+/// The key of the advisory lock that a run of the import holds exclusively on the target. Its worker sessions share a
+/// second lock, with the next key.
 const RUN_LOCK: &str = "1919183988, 1";
 const JOB_LOCK: &str = "1919183988, 2";
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,10 +21,10 @@ pub(super) struct Job<'a> {
     pub progress: Progress<'a>,
 }
 
-/// A job's share of the progress bar.
+/// A worker's handle for advancing the shared progress bar.
 pub(super) struct Progress<'a> {
     done: &'a AtomicU64,
-    /// The part of the current item's weight that has not been reported yet.
+    /// How far the current work item may still advance the progress bar.
     remaining: u64,
 }
 
@@ -36,7 +37,8 @@ impl Progress<'_> {
     }
 }
 
-/// Takes the run lock. Also waits for the job sessions of a killed run, one of which may still be committing.
+/// Takes the advisory lock that excludes other runs of the import. Also waits for the worker sessions of a killed run
+/// to end, because one of them may still be committing.
 pub(super) fn lock_out_other_runs(target: &mut Connection) -> Result<()> {
     if !target.is_true(&format!("pg_try_advisory_lock({RUN_LOCK})"))? {
         tracing::info!("waiting for another run of this command");

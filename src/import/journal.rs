@@ -17,7 +17,8 @@ pub(super) enum RowKind {
     Slot,
     Phase,
     Excluded,
-    /// An object named with `--assume`, recorded so that a later run accepts the name even if the object was dropped.
+    /// An object named with `--assume`, which the user has handled on the target. It is recorded so that a later run
+    /// accepts the name even if the object has been dropped.
     Assumed,
     /// An object that was created, with the digest of its definition.
     Created,
@@ -34,11 +35,12 @@ pub(super) enum Phase {
     Verified,
 }
 
-/// The journal's digests, by row kind and name. A name can have several, because overloaded operators share a name.
+/// The record of an import's progress: the digests of the recorded objects, by row kind and name. A name can have
+/// several digests, because overloaded operators share a name.
 #[derive(Clone, Default)]
 pub(super) struct Journal(BTreeMap<String, BTreeMap<String, Vec<String>>>);
 
-/// Returns the statement that adds a row.
+/// Returns the statement that adds a row to the journal.
 pub(super) fn insert(kind: RowKind, name: &str, digest: &str) -> String {
     format!("INSERT INTO redoubt_import.journal VALUES ('{kind:?}', {}, '{digest}');", quote_literal(name))
 }
@@ -80,7 +82,8 @@ impl Journal {
         journal
     }
 
-    /// Creates the journal. The slot's name is made durable before the slot exists, so no slot is ever leaked.
+    /// Creates the journal table. It records the replication slot's name durably before the slot is created, so that an
+    /// interrupted import never leaves an unknown slot behind.
     pub(super) fn create(target: &mut Connection, source: &str) -> Result<Journal> {
         let slot = format!("{:016x}", getrandom::u64()?);
         let rows = [

@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use crate::error::Result;
 
-/// Lists the types whose text form contains a `char(n)` value.
+/// A query for the types whose text form contains a `char(n)` value.
 const PADDED_TYPES: &str = "
     WITH RECURSIVE padded (oid) AS (SELECT 'bpchar'::regtype::oid UNION SELECT whole FROM padded JOIN (
         SELECT oid, unnest(ARRAY[typbasetype, typelem]) FROM pg_type

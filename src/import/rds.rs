@@ -5,8 +5,8 @@ use super::connection::Connection;
 use super::dump::TocEntry;
 use crate::error::Result;
 
-/// A SQL condition that is true on RDS. It checks for the `rdsadmin` database, which a server that has only restored
-/// RDS's roles lacks.
+/// A SQL condition that is true on Amazon RDS. It checks for the `rdsadmin` database and not just the role, because
+/// RDS's roles may have been restored on another server.
 pub(super) const IS_RDS: &str = "(EXISTS (SELECT FROM pg_database JOIN pg_roles r ON r.oid = datdba
     WHERE datname = 'rdsadmin' AND rolname = 'rdsadmin' AND rolsuper))";
 

@@ -9,7 +9,7 @@ use redoubt_functions::quote_literal;
 const CONFIGURATION_TABLES: &str = "
     SELECT relid::regclass, condition FROM pg_extension, unnest(extconfig, extcondition) c (relid, condition)
     WHERE extname = 'postgis' AND has_table_privilege(relid, 'SELECT')";
-/// The first ID for these entries, above the IDs of all other entries.
+/// The first ID for the schema entries of spatial reference systems. It is above the IDs of all other entries.
 const BASE_ID: i64 = i64::MAX / 2;
 
 /// Inserts an entry for each user-defined reference system directly after the PostGIS extension's entry.

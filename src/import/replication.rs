@@ -29,7 +29,7 @@ pub(super) fn identify(options: &Options, source: &mut Connection) -> Result<Str
     Ok(format!("{system} {database}"))
 }
 
-/// Returns the CREATE SUBSCRIPTION statement. It connects to the source but changes nothing there.
+/// Returns the CREATE SUBSCRIPTION statement. When it runs, it connects to the source but changes nothing there.
 pub(super) fn create_subscription(options: &Options, target: &Connection, slot: &str) -> String {
     // The tables' owners get their privileges only later, and may be subject to row-level security.
     let role =
@@ -152,8 +152,8 @@ impl Import<'_> {
         ))
     }
 
-    /// Sets or clears the source database's settings for the subscription's next worker. Other subscriptions' settings
-    /// are kept.
+    /// Makes the subscription's next apply worker use the source database's settings, or clears them if `is_wanted` is
+    /// false. Other subscriptions' settings are kept.
     pub(super) fn configure_worker(&mut self, is_wanted: bool) -> Result<()> {
         const SETTING: &str = "redoubt.subscription_settings";
         if !self.target.has_subscription_extras()? {

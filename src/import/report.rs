@@ -12,7 +12,8 @@ use crate::error::Result;
 use redoubt_functions::quote_literal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Lists the objects that are never migrated: those that belong to the server, and those that pg_dump silently skips.
+/// A query for the objects that are never migrated: those that belong to the server as a whole, and those that pg_dump
+/// silently skips.
 const NEVER_MIGRATED: &str = "
     SELECT format('subscription %I', subname) FROM pg_subscription, pg_database d
     WHERE subdbid = d.oid AND datname = current_database() AND subname !~ '^redoubt_import_';
@@ -68,8 +69,8 @@ const PROPERTIES: &str = "
 const PASSWORDS: &str = "SELECT rolname, 'the password of ROLE ' || rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL";
 const PARAMETER_PRIVILEGES: &str =
     "SELECT '', 'the privileges on parameter ' || parname, paracl::text FROM pg_parameter_acl";
-/// Lists the settings that the server's configuration changes. It also checks those with source `session`, because the
-/// import's own SET hides where a value came from.
+/// A query for the settings that the server's configuration changes. It also checks settings whose source is `session`,
+/// because the import's own SET hides where a value came from.
 const CONFIGURED_SETTINGS: &str = "
     SELECT lower(name), reset_val FROM pg_settings
     WHERE (source IN ('configuration file', 'command line') OR source = 'session' AND reset_val <> boot_val)
@@ -81,7 +82,7 @@ pub(super) struct Report {
     /// The number of objects found equal, by kind.
     pub equal: BTreeMap<&'static str, usize>,
     pub lines: Vec<String>,
-    /// The names that messages use for the server being copied from and for the other one.
+    /// The names that messages use for the two servers: first the one being copied from, then the one being copied to.
     sides: [&'static str; 2],
 }
 
@@ -198,7 +199,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Compares the servers' settings. Each that can change a query result gets its own line, and the others share one.
+    /// Compares the servers' settings. Each differing setting that can change a query result gets its own line in the
+    /// report, and all others share one line.
     pub(super) fn compare_server_settings(&mut self, report: &mut Report) -> Result<()> {
         let ([source, target], mut info) = (report.sides, self.options.target.clone());
         // A check may run in another database. PostgreSQL's results would be garbled if its databases have different

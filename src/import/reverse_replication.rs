@@ -26,8 +26,9 @@ const ENCODING_WARNING: &str = "
     SELECT format('In reverse replication, the source stops following at the first %s',
         CASE e WHEN 'SQL_ASCII' THEN 'text with more bytes than its column allows' ELSE 'character that ' || e || ' lacks' END)
     FROM current_setting('server_encoding') e WHERE e <> 'UTF8'";
-/// A SQL condition for whether applying a change to the table `c` would repeat what a trigger has already done, or call
-/// a function that may need a search path. PostgreSQL's apply workers have no search path.
+/// A SQL condition that is true if applying a replicated change to the table `c` would run user code unsafely. The code
+/// might repeat what a trigger has already done, or call a function that needs a search path, which PostgreSQL's apply
+/// workers do not have.
 const RUNS_USER_CODE: &str = "
     EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgenabled IN ('A', 'R'))
     OR EXISTS (SELECT FROM (

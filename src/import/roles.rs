@@ -35,7 +35,8 @@ const MEMBERSHIPS: &str = "
         to_jsonb(m) j, CAST(j ->> 'inherit_option' AS bool) inherits
     GROUP BY r.rolname, u.rolname, g.rolname, u.rolinherit ORDER BY 1, 2, 3";
 
-/// Returns the entries that create the source's roles. Their IDs are negative, so they differ from the dump's.
+/// Returns the schema entries that create the source's roles. Their IDs are negative, so that they cannot collide with
+/// those of pg_dump's entries.
 pub(super) fn read(
     database: &str,
     source: &mut Connection,
@@ -138,8 +139,8 @@ pub(super) fn notes(
     Ok(notes)
 }
 
-/// Clears the [`UNFINISHED`] marker, in the cutover's transaction. After that, no import changes the roles that this
-/// one has created, or that its database may share with another import's.
+/// Removes the [`UNFINISHED`] marker from roles, in the cutover's transaction, so that no later import changes them.
+/// This covers the roles that this import created, and those that its database may share with another import's.
 pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result<()> {
     let names = source.column("SELECT rolname FROM pg_roles")?;
     let names = Vec::from_iter(names.iter().map(|name| quote_literal(name))).join(", ");
@@ -151,8 +152,8 @@ pub(super) fn finish(source: &mut Connection, target: &mut Connection) -> Result
     statements.iter().try_for_each(|sql| target.run(sql))
 }
 
-/// Returns the target's unfinished roles whose import is no longer replicating. Each comes with the statements that
-/// clear its settings, its expiry, and its memberships among the source's roles.
+/// Returns the target's roles that were created by an unfinished import that is no longer replicating. Each comes with
+/// the statements that clear its settings, its expiry, and its memberships among the source's roles.
 fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result<BTreeMap<String, String>> {
     let names = Vec::from_iter(of_source.iter().map(|[name, ..]| quote_literal(name))).join(", ");
     let grantor = match target.has_behavior(Behavior::MembershipsByGrantor) {
@@ -173,7 +174,8 @@ fn abandoned_roles(target: &mut Connection, of_source: &[[String; 3]]) -> Result
     Ok(rows.into_iter().map(<(_, _)>::from).collect())
 }
 
-/// Returns each role's name, its CREATE ROLE options, and the default options that those omit.
+/// Returns, for each role: its name, its CREATE ROLE options, and the options that are omitted from those because they
+/// have their default values.
 fn definitions(source: &mut Connection) -> Result<Vec<[String; 3]>> {
     let (catalog, password) =
         if can_read_passwords(source)? { ("pg_authid", "rolpassword") } else { ("pg_roles", "NULL") };

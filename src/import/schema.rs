@@ -14,26 +14,27 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
-/// The object kinds that have their own owner, and whose DROP statement names them in the same way as ALTER.
+/// The kinds of object that have an owner of their own, and that are named in the same way in DROP and in ALTER.
 const KINDS_WITH_OWNER: &str = "AGGREGATE,COLLATION,CONVERSION,DOMAIN,EVENT TRIGGER,FOREIGN DATA WRAPPER,FOREIGN TABLE,FUNCTION,\
     MATERIALIZED VIEW,OPERATOR,OPERATOR CLASS,OPERATOR FAMILY,PROCEDURAL LANGUAGE,PROCEDURE,PUBLICATION,SEQUENCE,SERVER,\
     STATISTICS,TABLE,TEXT SEARCH CONFIGURATION,TEXT SEARCH DICTIONARY,TYPE,VIEW";
 
-/// The stage at which an object is created. It is never earlier than the stages of the objects that it depends on.
+/// The stage of the import at which an object is created. An object's stage is never earlier than the stages of the
+/// objects that it depends on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Definition,
-    /// Attaching partitions. This is the last stage before the data is copied.
+    /// The stage that attaches partitions. It is the last before the data is copied.
     Attachment,
     Index,
     Constraint,
     Privilege,
-    /// Triggers, rules and publications, which would act on replicated changes, and NOT VALID checks, which existing
-    /// rows need not pass.
+    /// The stage for objects that must wait until the cutover. These are triggers, rules and publications, which would
+    /// act on replicated changes, and NOT VALID checks, which existing rows may violate.
     Cutover,
-    /// Default privileges, which come late because they would apply to objects created after them.
+    /// The stage for default privileges. It comes late because they would apply to objects created after them.
     DefaultPrivilege,
-    /// Event triggers, which come last because they would fire for the import's own statements.
+    /// The stage for event triggers. It comes last because they would fire for the import's own statements.
     EventTrigger,
 }
 
@@ -47,7 +48,8 @@ pub(super) struct Entry {
     pub name: String,
     pub stage: Stage,
     pub sql: String,
-    /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest.
+    /// Statements to run instead of `sql`. They depend on the target, and so are not part of the digest that detects
+    /// changes to the source's definition.
     pub override_sql: Option<String>,
     pub dependencies: Vec<i64>,
 }
@@ -271,7 +273,7 @@ impl Schema {
     }
 
     /// Returns each object's OID and statements, excluding roles and the database's own properties. The OID
-    /// distinguishes a table from its replacement.
+    /// distinguishes a table from one that was dropped and re-created with the same definition.
     pub(super) fn definitions(&self) -> BTreeSet<(u32, &String)> {
         self.entries
             .iter()
@@ -345,8 +347,9 @@ impl Entry {
         self.load(self.statements(), target, environment).map_err(|error| self.creation_error(error))
     }
 
-    /// Runs an entry's SQL. A dump is written for an empty search path, and under another a name may resolve to a later
-    /// overload. So the database's settings are used only for statements that read rows, or that fail without them.
+    /// Runs an entry's SQL, with an empty search path if possible. A dump is written for an empty search path, and
+    /// under another one a name may resolve to a different overload. So the database's own settings are used only for
+    /// statements that read rows, or that fail without those settings.
     pub(super) fn load(&self, sql: &str, target: &mut Connection, environment: &Environment) -> Result<()> {
         let reads_rows = matches!(
             &*self.kind,
@@ -380,8 +383,9 @@ impl Entry {
         journal.digests(RowKind::Created, &self.name).contains(&self.digest())
     }
 
-    /// Returns whether it is too late to copy this role or database property. Users stop writes to the source with
-    /// NOLOGIN, REVOKE CONNECT or a read-only default, and those must not reach the target.
+    /// Returns whether it is too late to copy this role or database property to the target. Near the cutover, users
+    /// stop writes to the source with NOLOGIN, REVOKE CONNECT or a read-only default, and those changes must not be
+    /// copied.
     fn is_too_late_to_copy(&self, journal: &Journal) -> bool {
         let is_late = || {
             self.stage == Stage::Privilege && matches!(journal.phase(), Phase::Following | Phase::Verified)

@@ -17,8 +17,8 @@ const EVALUATION_SETTINGS: &str = "search_path,timezone,timezone_abbreviations,d
 /// The settings that can change a result, and also affect how a dump or a row is parsed.
 const PARSING_SETTINGS: &str = "array_nulls,xmloption,standard_conforming_strings,transform_null_equals,quote_all_identifiers,lc_monetary";
 
-/// Lists the server's settings. A setting on the import's own role hides the server's value, unless the configuration
-/// files can be read.
+/// A query for the server's settings. If the import's own role overrides a setting, the query cannot see the server's
+/// value, which is then only available from the configuration files.
 const SERVER_SETTINGS: &str = "
     SELECT lower(name), CASE WHEN lower(name) IN (
         SELECT lower(split_part(s, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) s, pg_roles r, pg_database d
@@ -34,8 +34,8 @@ const ROLE_SETTINGS: &str = "
     SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting, unnest(setconfig) s, pg_database d
     WHERE setrole = $role AND setdatabase IN (0, d.oid) AND datname = current_database() ORDER BY setdatabase";
 
-/// The values that a new session in a database gets, for the settings listed above and for custom settings (those with
-/// a dot in their names).
+/// The values that a new session in a database gets for the settings that can change a query's result. These include
+/// custom settings, which have a dot in their names.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub values: BTreeMap<String, String>,
@@ -86,9 +86,9 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the statement that sets the search path for reading a table, which is needed because planning inlines
-    /// the functions of its indexes. Without `$user` the path means the same on both servers, so values such as
-    /// `regclass` are formatted identically.
+    /// Returns the statement that sets the search path for reading a table. A path is needed because planning inlines
+    /// the functions of the table's indexes. The path omits `$user`, so that it means the same on both servers and
+    /// values such as `regclass` are formatted identically.
     pub(super) fn search_path_sql(&self) -> String {
         let schemas =
             self.values.get("search_path").and_then(|path| split_identifiers(path)).unwrap_or_default();
@@ -113,8 +113,8 @@ impl Settings {
 }
 
 impl Environment {
-    /// Returns the settings for a session that loads a dump's statements or rows. Those omit the `pg_catalog`
-    /// qualifier, so it must come first in the search path.
+    /// Returns the settings for a session that loads a dump's statements or rows. A dump omits the `pg_catalog`
+    /// qualifier, so that schema must come first in the search path.
     pub(super) fn for_loading(&self) -> BTreeMap<String, String> {
         let mut values = self.values.clone();
         values.retain(|name, _| !is_in(PARSING_SETTINGS, name));
@@ -138,7 +138,8 @@ impl Environment {
         self.with_settings(&self.for_loading(), server, work)
     }
 
-    /// Runs statements that contain no literals with the same settings as an application, in the caller's transaction.
+    /// Runs statements with the same settings as an application would have, in the caller's transaction. The statements
+    /// must contain no literals, because those settings can change how literals are parsed.
     pub(super) fn evaluate(&self, server: &mut Connection, sql: &str) -> Result<()> {
         self.with_settings(&self.values, server, |server| server.run(sql))
     }

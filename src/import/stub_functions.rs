@@ -8,7 +8,8 @@ use redoubt_extensions::Extension;
 use redoubt_functions::quote_literal;
 use std::collections::BTreeSet;
 
-/// Returns a SQL condition on `pg_proc` that selects the stubs.
+/// Returns a SQL condition on `pg_proc` that selects stub functions, which are declared but only raise "feature not
+/// supported".
 fn is_stub_sql() -> String {
     let symbols = Vec::from_iter(
         Extension::all().flat_map(Extension::unsupported_symbols).map(|symbol| quote_literal(&symbol)),
@@ -16,7 +17,8 @@ fn is_stub_sql() -> String {
     format!("prosrc = ANY (ARRAY[{}]::text[])", symbols.join(", "))
 }
 
-/// Returns the function names for which every overload is a stub. The target must already have the source's schema.
+/// Returns the names of the functions whose overloads are all unimplemented stubs. The target must already have the
+/// source's schema.
 pub(super) fn names(target: &mut Connection) -> Result<BTreeSet<String>> {
     let sql = format!(
         "SELECT proname FROM pg_proc WHERE 'internal'::regtype <> ALL (proargtypes) GROUP BY 1 HAVING bool_and({})",
@@ -25,7 +27,8 @@ pub(super) fn names(target: &mut Connection) -> Result<BTreeSet<String>> {
     target.column(&sql).map(BTreeSet::from_iter)
 }
 
-/// Returns notes on the objects that call a stub, and on the function names to search the application for.
+/// Returns notes on the objects that call an unimplemented stub function, and on the function names to search the
+/// application for.
 pub(super) fn findings(target: &mut Connection, names: &BTreeSet<String>) -> Result<Vec<Finding>> {
     let mut notes = target.column(&format!(
         "SELECT DISTINCT format('%s calls %s, which is not built', pg_describe_object(d.classid, d.objid, 0), p.oid::regprocedure)

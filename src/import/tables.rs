@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 /// Rows are sent to the target in chunks of this size.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The target is checked for an error once per this many chunks, because each check takes a tenth of a second.
+/// How many chunks of COPY data are sent between checks for an error from the target. Checks are rare because each
+/// takes a tenth of a second.
 const CHUNKS_PER_ERROR_CHECK: u64 = 16 << 10;
 
 /// A SQL condition for whether updates of the table `c` can be published. From PostgreSQL 18 on, they fail if the
@@ -30,8 +31,8 @@ pub(super) const HAS_REPLICA_IDENTITY: &str = "
 /// A SQL condition for whether a row of `pg_attribute` is a data column of the relation `c`.
 pub(super) const IS_COLUMN: &str =
     "attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND (relkind <> 'S' OR attname <> 'log_cnt')";
-/// For the table `$table`, generates the statements that disable or drop the triggers, rules and constraints that would
-/// act on copied rows or reject them, and the statements that restore them.
+/// A query that generates two sets of statements for copying the table `$table`. The first disables or drops the
+/// triggers, rules and constraints that would act on copied rows or reject them. The second restores them.
 const DISABLE_AND_RESTORE_FOR_COPY: &str = "
     SELECT format('ALTER TABLE ONLY %s DISABLE TRIGGER %I;', tgrelid::regclass, tgname),
         format('ALTER TABLE ONLY %s ENABLE %s TRIGGER %I;', tgrelid::regclass, CASE tgenabled WHEN 'A' THEN 'ALWAYS' ELSE 'REPLICA' END, tgname)
@@ -44,13 +45,14 @@ const DISABLE_AND_RESTORE_FOR_COPY: &str = "
             conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint'))
     FROM pg_constraint WHERE conrelid = $table::regclass AND contype IN ('c', 'n') AND NOT convalidated AND coninhcount = 0";
 
-/// Which changes of a table are replicated. Unless all are, the cutover copies the table again if it differs.
+/// Which changes of a table are replicated. If not all are, the cutover compares the table and copies it again if it
+/// differs.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ReplicatedChanges {
     All,
-    /// Only inserts and truncations. Publishing more would make the source reject updates and deletes.
+    /// Only inserts and truncations are replicated. Publishing more would make the source reject updates and deletes.
     Inserts,
-    /// No changes, for the given reason.
+    /// No changes are replicated, for the given reason.
     Nothing(&'static str),
 }
 
@@ -67,7 +69,7 @@ impl ReplicatedChanges {
     }
 }
 
-/// A table that stores rows itself, such as a partition.
+/// A table to import. It is one that stores rows itself: a plain table or a partition, but not a partitioned table.
 #[derive(Clone)]
 pub(super) struct Table {
     /// The table's OID on the source.
@@ -82,7 +84,7 @@ pub(super) struct Table {
     pub is_configuration: bool,
     /// The WHERE clause with which an extension distinguishes users' rows from its own.
     filter: String,
-    /// The column expressions that are compared.
+    /// The column expressions with which the table's rows are compared between the servers.
     columns: String,
     /// The columns that are copied, which excludes generated columns.
     copied_columns: String,
@@ -115,7 +117,7 @@ pub(super) fn imported_relations_sql(schema: &Schema, kind: &str, relkind: char)
     )
 }
 
-/// Lists the tables to import, largest first, so that no job finishes long after the others.
+/// Lists the tables to import, largest first, so that no parallel worker finishes long after the others.
 pub(super) fn list(source: &mut Connection, schema: &Schema) -> Result<Vec<Table>> {
     describe(source, schema, &imported_relations_sql(schema, "TABLE", 'r'))
 }

@@ -21,8 +21,8 @@ const USER_ROW_CHECKS: &str = "
     SELECT format('EXISTS (SELECT FROM %s %s)', relid::regclass, condition)
     FROM pg_extension e, unnest(extconfig, extcondition) wanted (relid, condition), pg_class c
     WHERE e.oid = $extension AND c.oid = relid AND relkind = 'r'";
-/// Lists the names whose use implies the extension: its schema, if it has its own, and the names that only its
-/// functions have.
+/// A query for the names whose appearance in SQL text shows that an extension is used: the extension's schema, if it
+/// has its own, and the function names that only the extension defines.
 const IDENTIFYING_NAMES: &str = "
     SELECT nspname || '.' FROM pg_extension e, pg_namespace n
     WHERE e.oid = $extension AND n.oid = extnamespace AND nspname IN ('topology', 'tiger');
@@ -30,8 +30,9 @@ const IDENTIFYING_NAMES: &str = "
         LEFT JOIN pg_depend ON classid = p.tableoid AND objid = p.oid AND deptype = 'e' AND refobjid = $extension
     GROUP BY 1 HAVING count(objid) = count(*)";
 
-/// Returns the entry names of the unused companion extensions. Objects in `excluded` do not count as uses, and an
-/// extension for which `is_substituted` is true is already on the target.
+/// Returns the entry names of the PostGIS companion extensions, such as `postgis_topology`, that nothing uses. Objects
+/// in `excluded` do not count as uses. An extension for which `is_substituted` is true is skipped, because it is
+/// already on the target.
 pub(super) fn find(
     source: &mut Connection,
     target: &mut Connection,

@@ -23,8 +23,8 @@ use std::{fs, io};
 /// The delay before warming starts, so that the first connections do not compete with it for storage.
 const PREWARM_DELAY: Duration = Duration::from_millis(500);
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// While the server runs, the list is saved once the pages added or evicted exceed the pool's page count divided by
-/// this.
+/// Determines when the list of cached pages is saved again while the server runs: once the number of pages added or
+/// evicted exceeds the buffer pool's page count divided by this.
 const STALE_DIVISOR: u64 = 16;
 pub(crate) const PREWARM_BATCH_PAGES: usize = 64;
 
@@ -33,16 +33,17 @@ pub(crate) type ChangedPages = HashMap<PageId, Lsn>;
 
 /// An instance's source of cache information from the writer, in a cluster with readers.
 pub(crate) trait Upstream: Send + Sync {
-    /// Returns the lineage: a random number that a writer chooses at startup and its readers adopt. Within one lineage,
-    /// an LSN always refers to the same record.
+    /// Returns the lineage ID: a random number that a writer chooses at startup and its readers adopt. Among instances
+    /// with the same lineage ID, an LSN always refers to the same record.
     fn lineage(&self) -> Option<u64>;
-    /// On a reader: returns the pages changed after `after`, at least up to where its stream began. Blocks.
+    /// Asks the writer for the pages changed after `after`, at least up to the LSN at which this reader's replication
+    /// stream began. Blocks. Only for a reader.
     fn changes_since(&self, after: Lsn) -> Option<ChangedPages>;
-    /// On a reader: returns the writer's [`cached_page_list`]. Blocks.
+    /// Asks the writer for its [`cached_page_list`]. Blocks. Only for a reader.
     fn cached_pages(&self) -> Option<String>;
 }
 
-/// The location of an instance's caches, and the sources from which to tell whether they are current.
+/// The directory of an instance's caches, and the volume or writer against which their saved contents are validated.
 pub(crate) struct CacheContext<'a> {
     pub(crate) directory: &'a Path,
     /// The writable volume, once this instance is the writer.
@@ -50,7 +51,7 @@ pub(crate) struct CacheContext<'a> {
     pub(crate) upstream: Option<Arc<dyn Upstream>>,
 }
 
-/// The threads that record which pages are cached. They do so one last time when this is dropped.
+/// The threads that save the lists of cached pages. They save them one last time when this is dropped.
 pub(crate) struct Caches {
     _prewarm: Prewarm,
     _file: Option<file::SaverHandle>,
@@ -127,7 +128,7 @@ struct Warmer {
     pool: BufferPool,
     path: PathBuf,
     upstream: Option<Arc<dyn Upstream>>,
-    /// Closed once the file cache has determined which of its saved pages are still valid.
+    /// A channel that is closed once the file cache has determined which of its saved pages are still valid.
     verified: mpsc::Receiver<()>,
     stop: mpsc::Receiver<()>,
 }

@@ -12,7 +12,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 const TICKS_PER_S: u32 = 4;
-/// Up to this many evictions or queued statements in one tick do not count as a need for more capacity.
+/// The number of page evictions or queued statements in one tick above which the instance needs more capacity.
 const PRESSURE_THRESHOLD: u64 = 16;
 
 /// Starts the thread that scales the capacity, which runs until the result is dropped.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 const SOCKET: &str = "catalogs";
 
-/// Everything that determines whether a cluster can be upgraded.
+/// A copy of a cluster's catalogs and the names of its prepared transactions, which together determine whether it can
+/// be upgraded to a new major version.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CatalogCopy {
     /// The exported catalogs, in Base64.

@@ -19,9 +19,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub(crate) const SOCKET: &str = "check";
-/// How long a poll waits for the report.
+/// How long a poll request from `ctl check` waits for the check to finish before it returns the progress instead.
 const POLL_WAIT: Duration = Duration::from_millis(500);
-/// How long a check keeps running without being polled.
+/// How long a check keeps running after `ctl check` has stopped polling it.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub(crate) enum Request {
     /// Requests the names of the settings in the current files that need a restart. Releases before 0.6.0 do not
     /// respond.
     PendingRestart,
-    /// A request about the copies of pages. Releases before 0.6.0 do not respond.
+    /// A request to compare or repair the storage nodes' copies of pages. Releases before 0.6.0 do not respond.
     Copies(copies::Request),
 }
 
@@ -43,7 +43,7 @@ pub(crate) enum CheckResponse {
     Ended(Report),
 }
 
-/// For each running check, the channel that receives its polls.
+/// For each running check, by its ID: the channel on which it receives the requests that poll its progress.
 type RunningChecks = Mutex<HashMap<u64, Sender<RequestConnection>>>;
 
 /// Serves the request socket in the cluster's directory, on the writer or a standby.
@@ -76,7 +76,8 @@ fn pending_restart(start: &ServerOptions, instance: &Weak<Instance>) -> Result<V
 }
 
 struct Check {
-    /// A random ID, so that the next writer does not mistake it for one of its own checks.
+    /// The check's ID. It is random, so that after a failover the next writer does not mistake it for one of its own
+    /// checks.
     id: u64,
     handle: Arc<Handle>,
     report: Receiver<Result<Report>>,
@@ -101,7 +102,7 @@ impl Check {
         Ok(started)
     }
 
-    /// Responds to the first request and to the polls that follow it.
+    /// Reports the check's progress or result to the request that started it, and then to each later poll request.
     fn serve_polls(self, first: RequestConnection, running: &RunningChecks) {
         let (sender, polls) = mpsc::channel();
         running.lock().insert(self.id, sender);

@@ -29,8 +29,8 @@ const COMPARE_TIME_SLICE: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Compares pages starting at `from`. The response is a [`CompareProgress`], or null from a standby. The `slow`
-    /// nodes are not waited for again.
+    /// Compares the storage nodes' copies of the pages starting at `from`. `slow` lists the nodes that timed out
+    /// earlier, which are not waited for again. The response is a [`CompareProgress`], or null from a standby.
     Compare { from: u64, slow: Vec<u16> },
     /// Requests a [`PageReport`] for each page.
     Evidence { pages: Vec<u64>, with_items: bool },
@@ -40,7 +40,7 @@ pub(crate) enum Request {
     Repair { pages: Vec<u64>, choice: RepairSource },
 }
 
-/// The results of comparing a part of the volume.
+/// The results of comparing the storage nodes' copies of the pages in a part of the volume.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Findings {
     /// The number of pages that exist, and of which at least two copies were read.
@@ -64,8 +64,8 @@ pub(crate) struct CompareProgress {
     pub(crate) volume_pages: u64,
 }
 
-/// Compares and repairs the copies of pages. It exists while the instance is the writer, and dropping it stops the
-/// scrub.
+/// Compares and repairs the storage nodes' copies of pages. It exists while the instance is the writer, and dropping it
+/// stops the background comparison.
 pub(crate) struct CopyChecker {
     volume: Volume,
     pool: BufferPool,

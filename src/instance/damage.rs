@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The damage record as last read, plus the damage that this instance has encountered since.
 static KNOWN_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
-/// The damage that has not been saved yet. Sessions only append here, and never wait for the stored record.
+/// The damage that has not been saved yet. Sessions only append to this list, so they never wait for the stored damage
+/// record.
 static UNSAVED_DAMAGE: Mutex<Vec<Damage>> = Mutex::new(Vec::new());
 /// The stored damage record. Locked during an update.
 static RECORD: Mutex<Option<DamageRecord>> = Mutex::new(None);
@@ -164,8 +165,8 @@ fn watch() {
     }
 }
 
-/// Retries the lost pages until one fails, and returns those that could be read. Each round starts with a different
-/// page.
+/// Tries to read the pages that are recorded as unreadable, until one fails. Returns those that could be read. Each
+/// round starts with a different page.
 fn readable_pages(round: usize) -> Vec<u64> {
     let mut pages = Vec::from_iter(unresolved().iter().filter_map(|damage| PageId::try_new(damage.page?)));
     let volume = VOLUME.lock().as_ref().and_then(Weak::upgrade);
@@ -206,7 +207,8 @@ impl PageVolume for WatchedVolume {
         })
     }
 
-    /// Failures are not recorded here, because such pages are read again without the filter.
+    /// Reads pages with a filter. Failures are not recorded as damage here, because such pages are read again without
+    /// the filter.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, filtering: &FilteredScan) -> Vec<Page> {
         self.0.read_filtered(ids, at, filtering)
     }

@@ -63,8 +63,9 @@ pub(crate) fn check_node(dir: &Path, arguments: &[String]) -> Result<()> {
     encryption::cipher_of(dir).map(drop)
 }
 
-/// Checks that a directory's settings and access rules load under this PostgreSQL version. Only for commands that run
-/// no sessions. Certificates are not checked: they are never archived, and a command line may name others.
+/// Checks that a directory's settings and access rules load under the given PostgreSQL version. Only commands that run
+/// no sessions may call this. Certificates are not checked, because they are never archived and the command line of a
+/// later start may name others.
 pub(crate) fn check_files(dir: &Path, arguments: &[String], version: PostgresVersion) -> Result<()> {
     let start =
         ServerOptions { directory: dir.into(), settings: arguments.into(), ..ServerOptions::default() };

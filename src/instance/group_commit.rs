@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// How long the first commit of a group waits for the others. The timer rounds this up to the next millisecond.
 const GROUP_DELAY: Duration = Duration::from_millis(1);
-/// The weight of one commit in the moving average.
+/// The weight of the newest sample in the moving average of the number of waiting commits.
 const WEIGHT: f32 = 1.0 / 16.0;
 
 /// The [`Durability`] of a writer: sessions wait here, in groups, until their commits are durable.
@@ -28,9 +28,10 @@ pub(crate) struct GroupCommit {
 struct Groups {
     /// The number of commits that are not durable yet, whether sent or still delayed.
     waiting: u32,
-    /// A moving average of `waiting` as each new commit finds it, including that commit.
+    /// A moving average of the number of waiting commits, sampled whenever a commit arrives and including that commit.
     average_waiting: f32,
-    /// The number of the group that is currently filling. The next two fields are its size and its highest LSN.
+    /// The sequence number of the commit group that is currently filling. `current_size` and `highest_lsn` describe
+    /// that group.
     current_group: u64,
     current_size: u32,
     highest_lsn: Lsn,
@@ -54,8 +55,8 @@ impl Groups {
     }
 }
 
-/// A waiting commit. Its group is released however the wait ends, so that the group is never left without a member that
-/// runs its timer.
+/// A commit that is waiting in a group. Dropping it closes the group, however the wait ended. Otherwise the group could
+/// be left with no commit to run its timer.
 struct WaitingCommit<'a> {
     commits: &'a GroupCommit,
     group: u64,

@@ -8,19 +8,19 @@ use redoubt_session::Instance;
 use redoubt_session::cluster::Role;
 use serde::{Deserialize, Serialize};
 
-/// How many more storage nodes may fail, whichever they are. Negative if too many have failed already.
+/// How many more storage nodes may fail, in the worst case. A number is negative if too many have failed already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FaultTolerance {
-    /// The number that may fail while commits continue.
+    /// The number of additional storage nodes that may fail without stopping commits.
     pub(crate) writes: i32,
-    /// The number that may fail permanently without losing a commit. That requires a read quorum that includes a full
-    /// segment.
+    /// The number of additional storage nodes that may be lost permanently without losing a commit. No commit is lost
+    /// as long as a read quorum that includes a full segment survives.
     pub(crate) data: i32,
 }
 
 impl FaultTolerance {
-    /// Computes a protection group's tolerance. During a replacement both the old and the new membership need a quorum,
-    /// so the leaving and joining segments count as at most one.
+    /// Computes how many more failures a protection group can survive. While a segment is being replaced, both the old
+    /// and the new membership need a quorum, so the leaving and the joining segment together count as at most one.
     fn for_group(group: &GroupStatus, copies: i32) -> Self {
         let ready = group.segments.iter().filter(|segment| segment.ready);
         let (changing, mut counted): (Vec<&SegmentStatus>, Vec<_>) = ready.partition(|segment| {

@@ -31,21 +31,22 @@ const SOCKET: &str = "history";
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(3);
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
-/// The longest that the final save may delay a shutdown.
+/// The longest that the final save of the console's history may delay a shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A function that connects to a socket in the writer's directory, without resuming a paused cluster.
 pub(crate) type DialWriter = fn(&Path, &str) -> io::Result<UnixStream>;
 
-/// A history that is being recorded.
+/// The console's performance history while it is being recorded, and before its persister thread has started.
 pub(crate) struct HistoryRecording {
     pub(crate) history: Arc<History>,
     persister: HistoryPersister,
 }
 
-/// The history threads that run while the instance serves clients.
+/// The threads that save the console's history and detect events while the instance serves clients.
 pub(crate) struct HistoryThreads {
-    /// Stops the persister thread, which drops the sender that it receives when it exits.
+    /// Stops the persister thread. The message is a second sender, which the thread drops when it exits so that the
+    /// caller can wait for that.
     stop_persister: mpsc::Sender<mpsc::Sender<()>>,
     _watcher: Option<mpsc::Sender<()>>,
 }
@@ -56,21 +57,22 @@ struct HistoryPersister {
     name: String,
     directory: PathBuf,
     dial: DialWriter,
-    /// The writer's last response.
+    /// The writer's last response to this reader's exchange of history.
     last_response: HistoryUpdate,
     /// When the history was last saved. Set once this instance is the writer.
     last_saved_at: Option<Instant>,
     is_failing: bool,
     /// Whether this instance started as a reader.
     was_reader: bool,
-    /// Whether this instance has checked how the previous writer ended. A retried save must not report that twice.
+    /// Whether this instance has checked if the previous writer crashed. This keeps a retried save from reporting the
+    /// crash twice.
     has_checked_previous: bool,
     /// Whether the volume records this instance as the last writer.
     is_recorded_as_writer: bool,
 }
 
-/// Records the first start of a writer on a copied or rewound volume. The last writer that the volume names did not
-/// crash: it was simply running at that point in time.
+/// Records in the event log that a writer has started on a copied or rewound volume for the first time. This keeps the
+/// previous writer named in the volume from being reported as crashed: it was simply running at the time of the copy.
 pub(crate) fn record_new_branch(engine: &Arc<Engine>) {
     let message = "first start after a clone, a restore, a backtrack or a standby's promotion";
     events::record(EventKind::Backup, EventLevel::Info, message, "");
@@ -195,8 +197,8 @@ impl HistoryPersister {
         self.is_failing = outcome.is_err();
     }
 
-    /// Saves new events, and returns whether anything was written. A writer that crashes cannot record that, so the
-    /// next writer does.
+    /// Saves new events to the volume, and returns whether anything was written. If the previous writer crashed, this
+    /// also records the crash, because that writer could not.
     fn save_events(&mut self, is_last: bool) -> PgResult<bool> {
         let (log, is_first) = (&self.history.events, !self.is_recorded_as_writer);
         let previous = if self.has_checked_previous { None } else { log.last_writer()? };

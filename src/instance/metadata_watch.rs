@@ -9,8 +9,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(2);
 const METRIC: &str = "redoubt_metadata_writable";
 
-/// Starts a thread that keeps the metric up to date and logs changes for the life of the process, if the directory has
-/// joined a cluster.
+/// Starts a thread that periodically checks whether the metadata store accepts writes, updates the metric and logs
+/// changes. It runs for the life of the process. Does nothing unless the directory has joined a multi-machine cluster.
 pub(super) fn start(directory: &Path) -> Result<()> {
     let Some(machine) = Machine::read(directory)? else { return Ok(()) };
     let (store, mut was_writable) = (machine.connect()?, true);

@@ -71,8 +71,8 @@ pub(crate) fn start(
     })
 }
 
-/// Exits the process after a failed write or flush. What is durable can then only be determined from the disk, when it
-/// is next opened.
+/// Exits the process if a storage node's write or flush has failed. After such a failure, only reopening the node's
+/// files can determine which data is durable.
 fn exit_on_failure(result: &Result<(), ShardError>) {
     if let Err(error) = result {
         tracing::error!("storage failed, stopping: {error}");

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-/// The interval between rounds when there is nothing left to do.
+/// The interval between rounds of reclaiming space when there is nothing left to do.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The longest that a round blocked on storage may delay a shutdown. A round can safely be cut off at any record.
+/// The longest that a shutdown waits for a round of reclaiming space that is blocked on storage. A round can safely be
+/// interrupted after any log record.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that reclaims space.
 pub(crate) struct Reclaimer {
-    /// Stops the thread, which drops the sender that it receives when it exits.
+    /// Stops the thread. The message is a second sender, which the thread drops when it exits so that the caller can
+    /// wait for that.
     stop: mpsc::Sender<mpsc::Sender<()>>,
 }
 

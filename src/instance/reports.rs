@@ -10,13 +10,13 @@ use redoubt_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// A writer's report on its volume.
+/// A writer's status report on itself and its volume.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct WriterStatus {
     pub(crate) pid: u32,
     pub(crate) port: u16,
-    /// The major version of PostgreSQL. Earlier releases do not report it, and are always 15.
+    /// The major version of PostgreSQL. `None` from an earlier Redoubt release, which supported only 15.
     pub(crate) postgres_version: Option<u32>,
     pub(crate) volume_epoch: u64,
     pub(crate) vdl: u64,
@@ -30,7 +30,7 @@ pub(crate) struct WriterStatus {
     pub(crate) throttled_by: Option<String>,
     /// Whether writes are failing for lack of disk space.
     pub(crate) disk_full: bool,
-    /// Same as [`NodeProcess::io_method`], if the storage nodes run in the writer's process.
+    /// The I/O method of the storage nodes, if they run in the writer's process. See [`NodeProcess::io_method`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) io_method: Option<String>,
     pub(crate) hedged_reads: u64,
@@ -39,15 +39,16 @@ pub(crate) struct WriterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) embedded_nodes: Option<EmbeddedNodes>,
     pub(crate) origin_lsn: Option<u64>,
-    /// The problem with a clone's origin, or the error that prevents detaching it.
+    /// The last error in reading or detaching from the data that a clone shares with its parent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin_error: Option<String>,
     pub(crate) archiver: Option<ArchiverStatus>,
-    /// The number of segments that each group should have. Earlier releases do not report it, and always have six.
+    /// The number of segments that each protection group should have. `None` from an earlier release, which always had
+    /// six.
     pub(crate) copies: Option<usize>,
-    /// The largest number of segments that any group is missing.
+    /// The largest number of segments that any protection group is missing.
     pub(crate) copies_missing: i32,
-    /// The lowest fault tolerance of any group.
+    /// The lowest fault tolerance of any protection group.
     pub(crate) tolerates: Option<FaultTolerance>,
     pub(crate) groups: Vec<GroupStatus>,
 }

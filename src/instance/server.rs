@@ -43,13 +43,14 @@ pub(crate) fn check_start(start: &ServerOptions, found: &DirectoryState) -> Resu
     Ok(settings)
 }
 
-/// The callbacks through which a server offers the features of the layers above it.
+/// The callbacks through which a server calls administrative code in higher layers, such as the console's operations
+/// and the health probes.
 #[derive(Clone, Copy)]
 pub(crate) struct Services {
     /// Executes a console request for the cluster in a directory.
     pub(crate) handle_console_operation: fn(&Path, &redoubt_console::Operation) -> Result<serde_json::Value>,
     pub(crate) dial_writer: DialWriter,
-    /// Updates the metrics of the upper layers.
+    /// Updates the metrics that higher layers maintain, such as the archiver's.
     pub(crate) update_metrics: fn(),
     pub(crate) probe: fn(&InstanceStatus, Probe) -> Result<(), ProbeFailure>,
     /// Checks that the server could restart, and returns the version that it would restart as.
@@ -85,8 +86,8 @@ pub(crate) struct Server {
 }
 
 impl BoundServer {
-    /// Loads the settings and binds the ports. Only an instance of a cluster with readers has a `name`, or an offset
-    /// for its metrics port.
+    /// Loads the settings and binds the ports. `name` and `metrics_offset`, which is added to the metrics port, are set
+    /// only for an instance of a cluster with readers.
     pub(crate) fn bind(
         start: &ServerOptions,
         found: &DirectoryState,

@@ -77,7 +77,8 @@ pub(crate) struct NodeConnections {
     metadata: Arc<dyn MetadataStore>,
     transport: Arc<QuicTransport>,
     receiver: Receiver,
-    /// See [`OpenOptions::early_reads`].
+    /// If set, opening the volume returns as soon as pages can be read, while recovery continues. The duration is the
+    /// previous writer's read lease. See [`OpenOptions::early_reads`].
     early_reads: Option<Duration>,
 }
 
@@ -92,8 +93,8 @@ impl NodeConnections {
         Ok(Self { cluster: cluster.clone(), metadata, transport, receiver, early_reads: None })
     }
 
-    /// Configures the connections for a server, which serves queries while volume recovery still lacks a write quorum.
-    /// If `owned`, recovery is cancelled when the supervisor stops.
+    /// Configures the connections for a server, so that it can serve queries while volume recovery is still waiting for
+    /// a write quorum. If `owned`, the process is supervised, and recovery is cancelled when the supervisor stops.
     pub(crate) fn for_server(self, owned: bool, read_lease: Duration) -> Result<Self> {
         if owned {
             let receiver = self.receiver.clone();

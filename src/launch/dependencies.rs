@@ -30,7 +30,7 @@ pub(super) fn wait_for_metadata(
     )
 }
 
-/// Fetches the origin for an instance of a clone, retrying until the parent's archive responds.
+/// Fetches the data that an instance of a clone shares with its parent, retrying until the parent's archive responds.
 pub(super) fn wait_for_origin(cluster: &Cluster) -> Result<()> {
     retry(
         "the clone's origin",

@@ -38,8 +38,8 @@ use upgrade::SavedSupervisor;
 
 /// How long members get to stop before they are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// The initial delay before a crashed member is restarted, which leaves the CPUs to a promotion first. It doubles with
-/// each crash.
+/// The initial delay before a crashed member is restarted. It leaves the CPUs free for a reader to be promoted first.
+/// It doubles with each crash.
 const RESTART_DELAY: Duration = Duration::from_millis(300);
 /// The maximum restart delay. The delay is reset for a member that has run for this long, or that was killed
 /// externally.
@@ -367,8 +367,9 @@ impl Supervisor<'_> {
     }
 }
 
-/// Returns whether the member with this directory was started by someone else. It checks the PID file, because a writer
-/// that has fenced another holds no lock on the directory, and a new writer would fence it in turn.
+/// Returns whether the member with this directory is running without having been started by this supervisor. It checks
+/// the PID file instead of the directory lock, because a writer that has fenced another does not hold that lock.
+/// Starting a new writer would fence that one in turn.
 fn is_running_externally(home: &Path) -> bool {
     std::fs::File::open(home.join("pid")).is_ok_and(|file| file.try_lock().is_err())
 }

@@ -11,9 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-/// Waits until the volume is not reserved, then starts a thread that restarts this process whenever it is reserved
-/// again. Returns the reservation record from when the volume was free. After an upgrade that record is passed as
-/// `known`, and the instance is already running.
+/// Waits until no restore or backtrack has the volume reserved. Then starts a thread that restarts this process when
+/// the volume is reserved again.
+///
+/// Returns the reservation record as it was when the volume was found free. After an upgrade, that record is passed
+/// back as `known`, and the instance is already running.
 pub(super) fn wait_and_watch(dir: &Path, known: Option<Reservation>) -> Result<Option<Reservation>> {
     let mut watch = Watch { dir: dir.into(), metadata: None };
     let mut seen = known.or_else(|| watch.read());
@@ -44,8 +46,9 @@ struct Watch {
 }
 
 impl Watch {
-    /// Reads the reservation. Returns `None` while the store is failing, which the router reports. Also writes the
-    /// archive's location to the directory, for a restore after the metadata is lost.
+    /// Reads the volume's reservation from the metadata store. Returns `None` while the store is failing; the router
+    /// logs that failure. Also writes the archive's location to the data directory, so that a restore can find it if
+    /// the metadata is lost.
     fn read(&mut self) -> Option<Reservation> {
         self.metadata = self.metadata.take().or_else(|| Cluster::read(&self.dir).ok()?.metadata().ok());
         let metadata = self.metadata.as_deref()?;

@@ -73,7 +73,8 @@ pub(crate) fn run(start: &ServerOptions, exclusive: bool, owned: bool) -> Result
     })
 }
 
-/// Serves the restart socket. The result is notified when `redoubt ctl upgrade` requests a restart of this server.
+/// Serves the restart socket. Returns a `Notify` that is signalled when `redoubt ctl upgrade` requests a restart of
+/// this server.
 fn serve_upgrades(home: &Path, epoch: u64) -> Arc<Notify> {
     let upgrades = Arc::new(Notify::new());
     let wanted = upgrades.clone();

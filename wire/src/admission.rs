@@ -5,19 +5,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The number of lock waits allowed per worker slot, which is enough to keep a core busy.
+/// The number of statements that may be waiting for locks per worker slot (there is one slot per core) before new
+/// transactions are queued. It is enough to keep a core busy.
 const WAITS_PER_WORKER_SLOT: usize = 16;
 /// How often the session at the head of the queue checks the number of lock waits.
 const TICK: Duration = Duration::from_millis(1);
-/// After this many ticks the head of the queue is admitted anyway, because sessions that never queue could keep the
-/// number of lock waits high forever.
+/// The number of checks after which the session at the head of the queue is admitted anyway. Otherwise sessions that
+/// never queue could keep the number of lock waits high forever.
 const MAX_TICKS: usize = 8;
 
-/// A server's admission queue.
+/// The queue in which sessions wait to begin a transaction while many statements are waiting for locks.
 #[derive(Default)]
 pub(crate) struct AdmissionQueue {
     max_waits: AtomicUsize,
-    /// How many more sessions may be admitted in this tick. The mutex is fair, so its waiters form the queue.
+    /// How many more sessions may be admitted before the next check of the lock waits. The mutex is fair, so its
+    /// waiters form the queue.
     credit: Mutex<usize>,
 }
 

@@ -11,11 +11,11 @@ use tokio::sync::Notify;
 /// A snapshot of the authentication configuration.
 #[derive(Default)]
 pub struct AuthRules {
-    /// `pg_hba.conf`.
+    /// The rules of `pg_hba.conf`.
     pub hba: HbaRules,
     /// The TLS configuration, if `ssl` is on.
     pub tls: Option<Tls>,
-    /// `pg_ident.conf`.
+    /// The user name maps of `pg_ident.conf`.
     pub ident: crate::IdentMaps,
     /// Looks up the secret that signs authentication tokens, if any token has been issued. May block.
     pub token_secret: Option<Box<dyn Fn() -> Option<String> + Send + Sync>>,
@@ -36,7 +36,7 @@ struct PendingClients {
 }
 
 impl AuthGate {
-    /// Creates a gate that allows at most `limit` unauthenticated clients at a time.
+    /// Creates a manager that allows at most `limit` unauthenticated clients at a time.
     pub fn new(rules: AuthRules, limit: usize) -> Arc<AuthGate> {
         assert!(limit > 0, "somebody must be able to connect");
         Arc::new(AuthGate { rules: RwLock::new(Arc::new(rules)), pending: Mutex::default(), limit })

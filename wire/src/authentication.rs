@@ -24,11 +24,11 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 
 /// Longest message of a SASL exchange, in bytes (PG_MAX_SASL_MESSAGE_LENGTH).
 const SASL_MESSAGE_BYTES: usize = 1024;
-/// AuthenticationCleartextPassword.
+/// The code of the AuthenticationCleartextPassword message.
 const CLEARTEXT_PASSWORD: i32 = 3;
-/// AuthenticationMD5Password.
+/// The code of the AuthenticationMD5Password message.
 const MD5_PASSWORD: i32 = 5;
-/// AuthenticationSASL, AuthenticationSASLContinue and AuthenticationSASLFinal.
+/// The code of the AuthenticationSASL message.
 const SASL_START: i32 = 10;
 const SASL_CONTINUE: i32 = 11;
 const SASL_FINAL: i32 = 12;
@@ -219,7 +219,7 @@ impl LoginContext<'_> {
         Ok(session)
     }
 
-    /// Applies `pg_hba.conf`.
+    /// Returns the `pg_hba.conf` rule that matches the connection.
     fn matching_rule(&self, packet: &StartupPacket) -> PgResult<&Rule> {
         let user = packet.get("user").filter(|user| !user.is_empty()).ok_or_else(|| {
             authorization_error("no PostgreSQL user name specified in startup packet".into())

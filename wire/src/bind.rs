@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 /// The listen backlog: how many connections the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// See [`crate::Listeners::inherit`].
+/// The listening sockets that this process has inherited, and uses instead of binding their addresses. See
+/// [`crate::Listeners::inherit_sockets`].
 pub(crate) static INHERITED: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
 /// The path of a Unix-domain socket, which is removed when this is dropped.

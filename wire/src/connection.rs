@@ -26,7 +26,8 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
-/// A buffer that a large message or result has grown beyond this size is freed after use.
+/// The maximum size of a buffer that is kept for reuse. One that a large message or result has grown beyond this is
+/// freed after use.
 const MAX_RETAINED_BYTES: usize = 64 * 1024;
 
 /// The minimum free buffer space for a read, so that a short request is not split over two reads.
@@ -44,7 +45,7 @@ struct ResponseWriter<S> {
     half: WriteHalf<S>,
     barrier: DurabilityBarrier,
     session_handle: SessionHandle,
-    /// `wal_sender_timeout`, once the connection has started streaming replication data.
+    /// The value of `wal_sender_timeout`, once the connection has started streaming replication data.
     timeout: Option<Duration>,
     instance: Arc<Instance>,
 }
@@ -67,9 +68,9 @@ impl<S: AsyncWrite + Send + 'static> ResponseSink for ResponseWriter<S> {
 }
 
 impl<S: AsyncWrite> ResponseWriter<S> {
-    /// Writes and clears the buffer once the volume is durable up to the session's durability barrier. If the volume
-    /// can no longer guarantee that (the writer is fenced), nothing is written, so a commit in doubt is never reported
-    /// to the client.
+    /// Writes and clears the buffer, once the volume is durable up to the LSN that the session's responses depend on.
+    /// If that can no longer happen because the writer is fenced, nothing is written. A commit with an unknown outcome
+    /// is thus never reported to the client.
     async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let (of_tags, all) = (self.barrier.position_for_command_tags(), self.barrier.position());
         let hold = if all > of_tags && is_provisional(buffer) { of_tags } else { all };
@@ -145,18 +146,19 @@ pub struct Connection<S> {
     output: Output<ResponseWriter<S>, ClientInput<S>>,
     session: Session,
     instance: Arc<Instance>,
-    /// After an error in the extended protocol everything up to Sync is skipped.
+    /// Whether messages are being skipped until the next Sync, as they are after an error in the extended protocol.
     skip_to_sync: bool,
     /// Whether the last message was a successful step of the extended protocol, whose response is buffered until Sync
     /// or Flush.
     is_mid_pipeline: bool,
     handover: HandoverHandle,
-    /// See [`Transport::check_movable`].
+    /// Whether the stream can be handed over to another process, or the reason why not. See
+    /// [`Transport::check_movable`].
     movable: Result<(), &'static str>,
 }
 
-/// Whether a message requires the commits that the session depends on to be durable first. Messages that end a
-/// transaction do not, because one flush then serves both.
+/// Whether a message of this type begins a statement, and so must wait until the commits that the session depends on
+/// are durable. Messages that end a transaction need not wait, because one log flush then serves both.
 fn begins_statement(kind: u8) -> bool {
     !matches!(kind, b'S' | b'H' | b'C' | b'X')
 }
@@ -236,7 +238,7 @@ impl<S: Transport> Connection<S> {
         drop(self.session);
     }
 
-    /// Whether the connection must stop now for a handover or a drain. A Sync that has already arrived is handled
+    /// Whether the connection must stop now, to be handed over or closed. A Sync that has already arrived is handled
     /// first, because libpq blocks on its response, which would stall the client's other connections too.
     fn has_to_move(&mut self) -> bool {
         self.handover.must_stop(&self.session)

@@ -26,9 +26,9 @@ pub struct ClientInfo {
 /// How a client that does not use PostgreSQL's protocol authenticates.
 #[derive(Clone, Copy)]
 pub enum AuthProof<'a> {
-    /// A password or a token.
+    /// The client sends a password or a token.
     Password(&'a str),
-    /// The credential from an earlier successful login.
+    /// The client presents the credential from an earlier successful login.
     EarlierLogin(Credential),
     /// The client signed its request with an access key of the role, which replaces any password.
     Signature,
@@ -123,8 +123,8 @@ impl ClientInfo {
 }
 
 impl AuthRules {
-    /// Applies `pg_hba.conf` and checks the certificate. Returns the matching rule, which determines the remaining
-    /// authentication.
+    /// Finds the matching `pg_hba.conf` rule, and checks the client's certificate against it. Returns the rule, which
+    /// determines the remaining authentication.
     pub(crate) fn check_access(
         &self,
         instance: &Instance,
@@ -212,10 +212,10 @@ impl AuthRules {
         Err(authorization_error(format!("certificate authentication failed for user \"{user}\"")))
     }
 
-    /// Checks a client's proof of identity. VALID UNTIL expires tokens and access keys just like the password that they
-    /// replace, but does not apply to LDAP.
+    /// Checks a client's password, token or other proof of identity. A role's VALID UNTIL expires its tokens and access
+    /// keys just like its password, but does not apply to LDAP.
     ///
-    /// An LDAP check here blocks the thread, so a connection's task performs that check itself instead.
+    /// An LDAP check here blocks the thread, so a SQL connection's task performs that check itself instead.
     pub(crate) fn check_proof(
         &self,
         instance: &Instance,

@@ -13,7 +13,7 @@ const MAX_NAME_BYTES: usize = 63;
 /// A callback that receives each row of a statement. An error from it fails the statement.
 pub type RowCallback<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
 
-/// A session without a socket.
+/// A SQL session that is driven by function calls instead of a socket. It serves HTTP clients.
 pub struct DirectSession {
     /// The underlying SQL session.
     pub session: Session,
@@ -25,9 +25,9 @@ pub struct DirectSession {
 /// The result of a completed statement.
 #[derive(Default)]
 pub struct CompletedStatement {
-    /// Its columns, if it returns rows.
+    /// The statement's output columns, if it returns rows.
     pub columns: Option<Vec<OutputColumn>>,
-    /// Its command tag.
+    /// The statement's command tag.
     pub tag: String,
 }
 
@@ -88,11 +88,11 @@ impl DirectSession {
         synced.and(result)
     }
 
-    /// Runs one statement inside [`DirectSession::exchange`]. Each parameter is a type OID (0 for unknown) and a text
-    /// value.
+    /// Runs one statement inside [`DirectSession::run_and_sync`]. Each parameter is a type OID (0 for unknown) and a
+    /// text value.
     ///
     /// # Errors
-    /// Returns the statement's error, which must end the exchange.
+    /// Returns the statement's error, which the closure of `run_and_sync` must return.
     pub fn execute(
         &mut self,
         sql: &str,
@@ -110,7 +110,7 @@ impl DirectSession {
         })
     }
 
-    /// Runs a query inside [`DirectSession::exchange`], and returns its rows as a JSON array of objects.
+    /// Runs a query inside [`DirectSession::run_and_sync`], and returns its rows as a JSON array of objects.
     ///
     /// # Errors
     /// See [`DirectSession::execute`].

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Sends buffered responses to the client in the middle of a statement. It blocks, after notifying the runtime, and
 /// fails if the client has disconnected.
 pub trait ResponseSink: Send + 'static {
-    /// Writes and clears `buffer` once the volume is durable up to the session's durability barrier.
+    /// Writes and clears `buffer`, once the volume is durable up to the LSN that the session's responses depend on.
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
     /// Sets the time after which a client that accepts no data is treated as disconnected.
     fn set_timeout(&mut self, _timeout: Option<Duration>) {}
@@ -29,7 +29,7 @@ const DRAIN_BYTES: usize = 256 * 1024;
 /// The row buffer is freed after use if it has grown beyond this size.
 const MAX_RETAINED_ROW_BYTES: usize = 64 * 1024;
 
-/// The number of encoded row descriptions that are cached, and the maximum size of each.
+/// The maximum number of encoded row descriptions that a connection caches.
 const MAX_CACHED_DESCRIPTIONS: usize = 16;
 const MAX_CACHED_DESCRIPTION_BYTES: usize = 2048;
 
@@ -56,8 +56,9 @@ impl<D: ResponseSink> PendingOutput<D> {
     }
 }
 
-/// The response buffer of one connection. The session's notices are inserted through a separate callback (`notices`),
-/// which is why the pending output is behind a lock. The lock is never contended, because a single task does both.
+/// The response buffer of one connection. The session's notices are inserted through a separate callback
+/// (`notice_callback`), which is why the pending output is behind a lock. The lock is never contended, because a single
+/// task does both.
 pub struct Output<D, R> {
     pending: Arc<Mutex<PendingOutput<D>>>,
     /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.
@@ -69,7 +70,7 @@ pub struct Output<D, R> {
 }
 
 impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
-    /// Creates an empty buffer that overflows to `drain`.
+    /// Creates an empty response buffer, which is written to `drain` when it gets full.
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
         let pending = PendingOutput { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
@@ -103,7 +104,7 @@ impl<D: ResponseSink, R: CopyDataSource> Output<D, R> {
         })
     }
 
-    /// Puts back the sink and the buffer, which is empty unless the write failed.
+    /// Puts back the sink and the buffer that were taken out for a write. The buffer is empty unless the write failed.
     #[inline]
     pub fn finish_write(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();

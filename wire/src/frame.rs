@@ -14,13 +14,13 @@ use std::ffi::CStr;
 
 /// The length limit of messages that carry data or statements: 1 GB minus one, as in PostgreSQL.
 const LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
-/// Length limit of all other messages.
+/// The length limit of messages that carry neither data nor statements.
 const SMALL_MESSAGE_BYTES: usize = 10_000;
 /// The read buffer grows by at most this much ahead of what has arrived, so that a length
 /// field alone cannot make the server allocate.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
-/// A message, which borrows from its frame.
+/// A frontend message, which borrows from its frame.
 #[derive(Debug)]
 pub enum Message<'a> {
     Query(Cow<'a, str>),
@@ -49,7 +49,7 @@ pub enum Message<'a> {
         name: Cow<'a, str>,
     },
     Sync,
-    /// A FunctionCall message, which [`function_call`] parses.
+    /// A FunctionCall message, which [`parse_function_call`] parses.
     FunctionCall,
     Other(Box<PgWireFrontendMessage>),
 }

@@ -29,14 +29,14 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 
-/// How long to wait for sessions that were told to end or to move.
+/// How long a handover waits for sessions that were signalled to terminate or to move to the next instance.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval of waits. Polling is needed because changes to locks send no notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A client's stream.
+/// A client's stream, which may support being handed over to another process.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// Returns the reason if another process cannot take over the stream.
+    /// Checks that another process can take over the stream, and returns the reason if not.
     fn check_movable(&self) -> Result<(), &'static str> {
         Ok(())
     }
@@ -56,7 +56,7 @@ pub struct HandedOverSessions {
     /// Each session's socket and serialized state, in the order in which to resume them. The state may contain TLS
     /// keys, so it must never be written to disk, and must reach at most one instance.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
-    /// The manifest to pass to [`crate::Host::expect_sessions`].
+    /// The summary of the handover, to pass to [`crate::ConnectionHost::expect_sessions`] on the next instance.
     pub manifest: Manifest,
 }
 
@@ -73,17 +73,18 @@ pub(crate) struct Handover {
     /// Whether sessions that hold advisory locks must stop too. They stop later than the others, so that sessions
     /// waiting for a briefly held lock can finish.
     stops_lock_holders: AtomicBool,
-    /// By process ID: a session's name, and the reason to report if it does not end up in `detached`.
+    /// For each process ID, the session's name and the reason to report if the session cannot be handed over.
     reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connections: AtomicUsize,
-    /// The routes of all connections, keyed by memory address.
+    /// For each connection, the routers that its traffic passes through. The key is the route's memory address.
     routes: Mutex<BTreeMap<usize, Arc<Route>>>,
     stopped: AtomicUsize,
     /// The LSN up to which the log must be durable for the sessions that have stopped.
     position: AtomicU64,
-    /// The sessions that had already been told to terminate before the instance began to shut down.
+    /// The process IDs of the sessions that had already been signalled to terminate before the instance began to shut
+    /// down.
     terminated: Mutex<Vec<i32>>,
-    /// Whether every notification that will ever commit here is in the queue.
+    /// Whether the notification queue is complete, because no more notifications can commit on this instance.
     has_all_notifications: AtomicBool,
     may_detach: watch::Sender<bool>,
     detached: Mutex<Vec<(OwnedFd, MovedConnection)>>,
@@ -153,7 +154,7 @@ impl Handover {
         }
     }
 
-    /// Records `reason` for each of these sessions that has no reason yet.
+    /// Records `reason` as the cause of a failed handover for each of these sessions that has none yet.
     fn set_default_reasons(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
         let mut reasons = self.reasons.lock();
         for (process_id, name) in sessions {
@@ -210,8 +211,9 @@ impl HandoverHandle {
         self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
-    /// Waits for all other connections to stop, and for the log to be durable up to `position`. Returns the reason if
-    /// the session cannot move after all. [`HandoverHandle::finish`] must be called afterwards in either case.
+    /// Marks this connection as stopped, then waits for all others to stop and for the log to be durable up to
+    /// `position`. Returns the reason if the session cannot move after all. [`HandoverHandle::submit_connection`] must
+    /// be called afterwards in either case.
     pub(crate) async fn stop(
         &self,
         instance: &Instance,
@@ -233,7 +235,8 @@ impl HandoverHandle {
         }
     }
 
-    /// Hands in the detached connection, or `None` if it cannot move, for example because the client has disconnected.
+    /// Adds the detached connection to the handover. Pass `None` if it cannot move, for example because the client has
+    /// disconnected.
     pub(crate) fn finish(&self, moved: Option<(OwnedFd, MovedConnection)>) {
         self.0.stopped.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
         self.0.detached.lock().extend(moved);

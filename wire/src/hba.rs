@@ -17,15 +17,15 @@ use std::path::Path;
 /// How a connection reached the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionOrigin {
-    /// Unix-domain socket.
+    /// The client connected through a Unix-domain socket.
     Local,
-    /// TCP, from this address, with or without TLS.
+    /// The client connected through TCP, with or without TLS.
     Host {
-        /// Peer address.
+        /// The client's IP address.
         address: IpAddr,
-        /// Peer port.
+        /// The client's port.
         port: u16,
-        /// TLS is on.
+        /// Whether the connection uses TLS.
         tls: bool,
         /// The server address on which the connection was accepted, if known.
         accepted_on: Option<SocketAddr>,
@@ -57,17 +57,17 @@ pub enum Method {
     Trust,
     /// The connection is rejected.
     Reject,
-    /// SCRAM-SHA-256.
+    /// The client authenticates with SCRAM-SHA-256.
     ScramSha256,
     /// SCRAM-SHA-256, or an MD5 challenge for a role whose password is stored as an MD5 hash.
     Md5,
-    /// The client's certificate alone.
+    /// The client's certificate alone authenticates it.
     Cert,
     /// A token from `redoubt ctl token`, sent in place of a password.
     Token,
     /// The password in clear text.
     Password,
-    /// The operating system's user at the other end of the Unix-domain socket.
+    /// The client is authenticated as the operating system user at the other end of the Unix-domain socket.
     Peer,
     /// A password in clear text, which a directory server checks.
     Ldap,
@@ -112,7 +112,8 @@ pub(crate) struct CertificateRule {
     pub must_match_role: bool,
     /// Whether the name that is compared is the whole subject, rather than the common name.
     pub uses_full_subject: bool,
-    /// The map in `pg_ident.conf` that applies to the certificate's name, or to the operating system user of `peer`.
+    /// The map in `pg_ident.conf` that applies to the certificate's name, or with the `peer` method to the operating
+    /// system user.
     pub map: Option<String>,
 }
 
@@ -150,7 +151,7 @@ struct NamePattern {
     pattern: Option<Regex>,
 }
 
-/// One rule.
+/// One rule (line) of `pg_hba.conf`.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     kind: ConnectionType,
@@ -161,8 +162,8 @@ pub(crate) struct Rule {
     pub certificate: CertificateRule,
     /// The LDAP configuration, for the method `ldap`.
     pub directory: Option<LdapConfig>,
-    /// If the rule requires the role's password: the same rule with the method `token`, used for roles that must log in
-    /// with a token.
+    /// A variant of this rule with the method `token`, used for roles that must log in with a token. It exists only if
+    /// this rule requires the role's password.
     pub rds_iam_rule: Option<Box<Rule>>,
     options: Vec<String>,
 }
@@ -173,8 +174,8 @@ enum ConnectionType {
     Host,
     HostSsl,
     HostNoSsl,
-    /// No connection has GSSAPI encryption, so `hostgssenc` matches none, and `hostnogssenc` matches all TCP
-    /// connections.
+    /// The `hostgssenc` connection type. No connection has GSSAPI encryption, so it matches none, and `hostnogssenc`
+    /// matches all TCP connections.
     HostGssEnc,
     HostNoGssEnc,
 }
@@ -197,7 +198,7 @@ pub(crate) struct ConnectionRequest<'a> {
     pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
 
-/// The rules of a file, first match wins.
+/// The rules of a `pg_hba.conf` file. The first one that matches applies.
 #[derive(Clone, Debug, Default)]
 pub struct HbaRules {
     rules: Vec<Rule>,

@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 
-/// A quarter of the file descriptors, up to this many, is reserved for storage and not used for connections. If the log
-/// cannot open a file, the server stops.
+/// The maximum number of file descriptors that are reserved for storage and not used for connections. A quarter of the
+/// descriptors is reserved, up to this limit, because the server stops if the log cannot open a file.
 const MAX_RESERVED_DESCRIPTORS: u64 = 4096;
 
 /// The sockets of one server, bound but not served yet.
@@ -56,13 +56,13 @@ impl Listeners {
         Ok((sockets, self.unix.iter().map(|(_, file)| file.clone()).collect()))
     }
 
-    /// Makes this process use sockets from [`Listeners::duplicate`] instead of binding their addresses. Closes any
-    /// unused sockets from the previous call.
+    /// Makes this process use sockets from [`Listeners::duplicate_sockets`] instead of binding their addresses. Closes
+    /// any unused sockets from the previous call.
     pub fn inherit(sockets: Vec<OwnedFd>) {
         *INHERITED.lock() = sockets.into_iter().map(Into::into).collect();
     }
 
-    /// Binds one more port, for [`Host::serve_http`].
+    /// Binds one more port, for [`ConnectionHost::serve_http`].
     pub fn bind_extra_port(&mut self, addresses: &[IpAddr], port: u16) -> io::Result<()> {
         for listener in bind_sockets(addresses, &[], port)?.0 {
             self.tcp.push(TcpListener::from_std(listener)?);
@@ -70,7 +70,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Creates the [`Host`] that serves connections, including those accepted by another process.
+    /// Creates the [`ConnectionHost`] that serves connections, including those accepted by another process.
     pub fn host(&self, instance: Arc<Instance>, gate: Arc<AuthGate>) -> Host {
         Host {
             instance,
@@ -110,7 +110,8 @@ pub struct Host {
     port_handlers: Vec<(u16, PortHandler)>,
     spawner: Spawner,
     handover: Arc<Handover>,
-    /// The router that forwards the connections. See [`Host::with_router`].
+    /// The ID of the router that forwards the connections, if they come from another machine. See
+    /// [`ConnectionHost::with_router`].
     router: Option<u16>,
 }
 
@@ -122,8 +123,8 @@ impl Host {
         self.spawner.set_slot_limit(workers);
     }
 
-    /// Returns how many times, since the last call, a connection's task started to run while another was waiting in a
-    /// queue.
+    /// Returns how often, since the last call, a connection's task started to run while other tasks were waiting in a
+    /// run queue.
     pub fn take_queued_runs(&self) -> u64 {
         self.spawner.take_queued_runs()
     }
@@ -158,7 +159,7 @@ impl Host {
     }
 
     /// Preserves the advisory locks and notifications of the sessions that are being handed over. Call it before this
-    /// instance runs a statement in its new role, and call [`Host::wait_for_sessions`] afterwards.
+    /// instance runs a statement in its new role, and call [`ConnectionHost::wait_for_sessions`] afterwards.
     pub fn expect_sessions(&self, manifest: &Manifest) {
         self.handover.receiver.set_expected(&self.instance, Some(manifest.clone()));
     }

@@ -22,7 +22,7 @@ const EVENTS_PER_POLL: usize = 256;
 const INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 const INTERRUPT_TOKEN: u64 = u64::MAX;
 
-/// The values of [`Reactor::sleeper`].
+/// The value of [`Reactor::sleeper_state`] while no thread is blocked in epoll.
 const NO_SLEEPER: u8 = 0;
 const ASLEEP: u8 = 1;
 const INTERRUPTED: u8 = 2;
@@ -30,7 +30,8 @@ const INTERRUPTED: u8 = 2;
 #[repr(align(64))]
 pub(crate) struct Reactor {
     epoll: OwnedFd,
-    /// An eventfd. Every write is an edge, so it is never read.
+    /// The eventfd that interrupts a thread blocked in epoll. It is edge-triggered and every write causes an event, so
+    /// it is never read.
     interrupt: OwnedFd,
     sleeper: AtomicU8,
     /// The registered sockets, indexed by descriptor.
@@ -49,8 +50,8 @@ pub(crate) struct Registration {
 
 struct Source {
     socket: OwnedFd,
-    /// A serial number in the high half and the descriptor in the low half. The serial number is needed because an
-    /// event may be dispatched after its descriptor has been reused.
+    /// The socket's epoll token, with a serial number in the high half and the descriptor in the low half. The serial
+    /// number is needed because an event may be dispatched after its descriptor has been reused.
     token: u64,
     readiness: Mutex<Readiness>,
 }
@@ -131,7 +132,7 @@ impl Reactor {
         self.sleeper.load(SeqCst) != NO_SLEEPER
     }
 
-    /// Wakes the sleeper, if there is one.
+    /// Wakes the thread that is blocked in epoll, if there is one.
     pub(crate) fn interrupt(&self) {
         if self.sleeper.compare_exchange(ASLEEP, INTERRUPTED, SeqCst, SeqCst).is_ok() {
             self.send_interrupt();
@@ -188,7 +189,7 @@ impl Reactor {
 
 impl Registration {
     /// Returns ready if there may be data to read. The readable flag is cleared before the read, so that no event
-    /// during the read is lost. A caller that may have left data unread must call [`Registration::keep_readable`].
+    /// during the read is lost. A caller that may have left data unread must call [`Registration::mark_readable`].
     pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
         let mut readiness = self.source.readiness.lock();
         // A timer may fire before any thread has collected a pending event. Try to read anyway, so that data that

@@ -7,9 +7,9 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::scram::{KEY_BYTES, Verifier, from_base64, hmac, to_base64};
 use sha2::{Digest, Sha256};
 
-/// The mechanism without channel binding.
+/// The name of the SASL mechanism without channel binding.
 pub const SCRAM: &str = "SCRAM-SHA-256";
-/// The mechanism with channel binding.
+/// The name of the SASL mechanism with channel binding.
 pub const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
 /// The only supported type of channel binding (RFC 5929, section 4).
 const BINDING_TYPE: &str = "tls-server-end-point";
@@ -35,7 +35,8 @@ enum ScramState {
 /// One SCRAM exchange.
 pub struct ScramExchange {
     secret: Secret,
-    /// The certificate's hash, when the connection is encrypted and has one.
+    /// The hash of the server's certificate, for channel binding. `None` if the connection is not encrypted, or no hash
+    /// is defined for the certificate.
     binding: Option<Vec<u8>>,
     /// Whether the client chose the mechanism with channel binding.
     uses_channel_binding: bool,
@@ -210,7 +211,7 @@ impl ScramExchange {
         Ok(ClientFinalMessage { without_proof: &text[..before - 1], proof })
     }
 
-    /// Whether the proof was made with the key whose hash is stored.
+    /// Whether the client's proof matches the stored key, which shows that the client has the password.
     fn verify_proof(&self, proof: &[u8; KEY_BYTES], auth: &[u8]) -> bool {
         let stored_key = &self.secret.verifier.stored_key;
         let signature = hmac(stored_key, &[auth]);

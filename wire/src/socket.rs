@@ -29,14 +29,14 @@ thread_local! {
 pub struct Keepalive(pub [u32; 4]);
 
 impl Keepalive {
-    /// Reads the values from the settings.
+    /// Reads the keepalive parameters from the settings.
     pub fn from_settings(settings: &Settings) -> Self {
         use Parameter::{TcpKeepalivesCount, TcpKeepalivesIdle, TcpKeepalivesInterval, TcpUserTimeout};
         let parameters = [TcpKeepalivesIdle, TcpKeepalivesInterval, TcpKeepalivesCount, TcpUserTimeout];
         Self(parameters.map(|parameter| u32::try_from(settings.int(parameter)).unwrap_or(0)))
     }
 
-    /// Applies the values to a TCP socket.
+    /// Applies the keepalive parameters to a TCP socket.
     pub fn apply(self, socket: &impl AsFd) -> io::Result<()> {
         // A value of 0 keeps the system default.
         let [idle_s, interval_s, count, timeout_ms] = self.0.map(|value| (value > 0).then_some(value));
@@ -91,12 +91,14 @@ impl Socket {
         }
     }
 
-    /// Returns the handle through which the watcher thread checks this socket while a statement runs.
+    /// Returns the handle through which the worker pool's monitoring thread checks this socket for disconnection while
+    /// a statement runs.
     pub(crate) fn client_monitor(&self) -> impl TaskMonitor + use<> {
         Arc::downgrade(&self.0)
     }
 
-    /// Reads once. Returns whether that emptied the socket, in which case further data will trigger an event.
+    /// Reads from the socket once. Returns whether that emptied the socket, in which case further data will trigger an
+    /// event.
     fn receive(&self, buffer: &mut ReadBuf<'_>) -> Result<bool, Errno> {
         let (socket, room) = (&self.0.registration, buffer.remaining());
         if buffer.initialized().len() == buffer.capacity() {
@@ -175,7 +177,7 @@ impl AsyncWrite for Socket {
         true
     }
 
-    /// Neither kind of socket buffers anything.
+    /// Does nothing, because neither TCP nor Unix-domain sockets are buffered here.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

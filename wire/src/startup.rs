@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::frame::violation;
 
-/// PostgreSQL's MAX_STARTUP_PACKET_LENGTH.
+/// The maximum size of a startup packet (PostgreSQL's MAX_STARTUP_PACKET_LENGTH).
 const MAX_STARTUP_PACKET_BYTES: usize = 10_000;
 const CANCEL_CODE: u32 = 80_877_102;
 const SSL_CODE: u32 = 80_877_103;

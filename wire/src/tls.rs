@@ -46,7 +46,7 @@ pub struct Tls {
     /// The same configuration with [`ALPN_PROTOCOL`] enabled.
     alpn_config: Arc<ServerConfig>,
     binding: Option<Vec<u8>>,
-    /// `redoubt.movable_tls`.
+    /// Whether TLS sessions can be handed over to another process (`redoubt.movable_tls`).
     is_movable: bool,
 }
 

@@ -36,10 +36,11 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
 use watcher::{Activity, CheckRate};
 
-/// A run of at least this length justifies waking another thread to poll the sockets meanwhile.
+/// The duration from which one poll of a connection's task counts as slow. A task that was this slow justifies waking
+/// another thread to poll the sockets while it runs again.
 const SLOW_RUN_US: u64 = 100;
-/// The sockets and the queues of free slots are polled after this many runs in a slot, even if its own queue never
-/// empties.
+/// The number of task executions after which a worker polls the sockets and the unattended run queues, even if its own
+/// queue never empties.
 const RUNS_BETWEEN_POLLS: u64 = 256;
 /// How long a stopping server waits for running statements.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,16 +52,16 @@ type Runnable = async_task::Runnable<Arc<TaskMetadata>>;
 /// A task's metadata, which other threads can read.
 struct TaskMetadata {
     id: u64,
-    /// Whether the task's last run took [`SLOW_RUN_US`] or longer.
+    /// Whether the task's last poll took [`SLOW_RUN_US`] or longer.
     was_slow: AtomicBool,
-    /// The worker slot of the task's last run.
+    /// The worker slot (one per core, each with a run queue) in which the task last ran.
     slot: AtomicUsize,
     monitor: Box<dyn TaskMonitor>,
 }
 
-/// The watcher thread's interface to a running task.
+/// The interface through which the pool's monitoring thread checks on a task that is running.
 pub(crate) trait TaskMonitor: Send + Sync + 'static {
-    /// Called during a long run, at most once per watcher round, with the run's duration so far.
+    /// Called periodically while one poll of the task takes long, with its duration so far.
     fn on_long_run(&self, _running_for: Duration) {}
 
     fn session(&self) -> Option<redoubt_session::SessionHandle> {
@@ -80,9 +81,10 @@ struct Pool {
     reactor: Arc<Reactor>,
     activity: Activity,
     state: Mutex<State>,
-    /// How many more threads may take a slot. It is negative after the limit was lowered. Changed only under the mutex.
+    /// How many more threads may take a worker slot and run tasks. It is negative after the limit was lowered. Changed
+    /// only under the mutex.
     available_slots: AtomicIsize,
-    /// Whether a thread has been given a slot and has not checked the queues yet.
+    /// Whether a thread has just been woken or started to run tasks, and has not checked the run queues yet.
     is_thread_starting: AtomicBool,
     /// Whether the pool is stopping, and a thread is waiting on [`Pool::worker_idle`].
     is_stopping: AtomicBool,
@@ -91,7 +93,7 @@ struct Pool {
     /// A one-thread runtime for timers and for sockets to LDAP servers. It is `None` only while the pool is being
     /// dropped.
     timers: Option<Runtime>,
-    /// The condition variable that the watcher sleeps on.
+    /// The condition variable on which the monitoring thread sleeps between its checks.
     check_rate_changed: Condvar,
     /// Notified when a thread runs out of work.
     worker_idle: Condvar,
@@ -103,9 +105,9 @@ struct State {
     tasks: HashMap<u64, async_task::Task<(), Arc<TaskMetadata>>>,
     next_id: u64,
     workers: Vec<Arc<Worker>>,
-    /// The threads waiting for a slot. The last one ran most recently, so its caches are the warmest.
+    /// The idle threads, which wait for a worker slot. The last one ran most recently, so its caches are the warmest.
     idle: Vec<(Arc<Worker>, Thread)>,
-    /// The thread that holds each slot.
+    /// The thread that holds each worker slot, if any.
     holders: Vec<Option<Arc<Worker>>>,
     /// The slots that no thread holds.
     free_slots: Vec<usize>,
@@ -118,7 +120,7 @@ struct State {
 /// A worker thread's state, which other threads can read.
 #[repr(align(64))]
 struct Worker {
-    /// The slot that the thread holds, or `NO_SLOT`. Changed only under the pool's mutex.
+    /// The worker slot that the thread holds, or `NO_SLOT`. Changed only under the pool's mutex.
     slot: AtomicUsize,
     current_run: Mutex<Option<TaskRun>>,
 }
@@ -130,18 +132,21 @@ struct TaskRun {
 }
 
 thread_local! {
-    /// The pool that this thread works for.
+    /// The pool that this thread belongs to, and the thread's state in it.
     static WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
-    /// While this thread dispatches socket events, the slot whose queue receives the tasks that it wakes.
+    /// The worker slot whose run queue receives the tasks that this thread wakes. It is only set while the thread
+    /// dispatches socket events.
     static DISPATCHING_TO: Cell<Option<usize>> = const { Cell::new(None) };
-    /// False once the current run is known to have lost its slot.
+    /// Whether this thread may still hold its worker slot. It becomes false once the running task is known to have lost
+    /// the slot.
     static MAY_HOLD_SLOT: Cell<bool> = const { Cell::new(false) };
-    /// See [`is_only_active_connection`].
+    /// Whether this thread is running the only recently active connection. See [`is_only_active_connection`].
     static IS_ONLY_ACTIVE: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Workers {
-    /// Starts the pool with `slots` worker slots. Only the watcher starts now; worker threads start when there is work.
+    /// Starts the pool with `slots` worker slots, which limit how many threads run short tasks at once. Only the
+    /// monitoring thread starts now; worker threads start when there is work.
     pub(crate) fn start(slots: usize) -> io::Result<Workers> {
         redoubt_session::set_blocking_hook(|| release_slot_before_blocking(false));
         let reactor = Arc::new(Reactor::new()?);
@@ -294,7 +299,7 @@ impl Pool {
         worker.slot().filter(|_| self.available_slots.load(Relaxed) >= 0)
     }
 
-    /// Runs tasks until the queues are empty, the slot is lost, or it is time to poll the sockets.
+    /// Runs tasks until the queues are empty, the thread loses its worker slot, or it is time to poll the sockets.
     fn run_tasks(self: &Arc<Self>, worker: &Worker, slot: usize, events: &mut Events) {
         let mut time_us = now_us();
         while self.queues.runs_since_poll(slot) < RUNS_BETWEEN_POLLS {
@@ -379,8 +384,8 @@ impl Drop for Pool {
     }
 }
 
-/// Called when the current run is about to block. Releases the thread's slot if another thread could use it. Otherwise
-/// no thread is woken, and the watcher takes the slot if the wait is long.
+/// Releases this thread's worker slot before the running task blocks, if another thread could use the slot. Otherwise
+/// no thread is woken, and the monitoring thread takes the slot away if the wait is long.
 fn release_slot_before_blocking(waits_for_socket: bool) {
     if !MAY_HOLD_SLOT.get() {
         return;
@@ -415,7 +420,7 @@ pub(crate) fn admission() -> Option<Arc<AdmissionQueue>> {
     WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 
-/// Blocks on a future in the middle of a run. The thread's slot is released only if the future has to wait.
+/// Blocks on a future from within a running task. The thread's worker slot is released only if the future has to wait.
 pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {

@@ -1,4 +1,4 @@
-//! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each peer runs alone.
+//! Measures the latency of TPC-B at a fixed rate while one large job runs concurrently. Each server runs alone.
 
 use super::{Scenario, ScenarioRun, ScenarioSize, TPCB, create_dir, pause, remove_dir, wait_until};
 use crate::peer::{PeerName, output_of};

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 pub const SCENARIO: Scenario =
     Scenario { name: "serverless", size: ScenarioSize { seconds: 3, rounds: 100, scale: 100 }, measure };
 
-/// The lengths of the load period and of the idle period after it, in multiples of the scenario's duration.
+/// The length of the load period, in multiples of the scenario's duration. `IDLE_INTERVALS` is that of the idle period
+/// after it.
 const LOAD_INTERVALS: u32 = 5;
 const IDLE_INTERVALS: u32 = 20;
 

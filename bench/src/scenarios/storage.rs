@@ -1,4 +1,4 @@
-//! Measures 256 clients on more data than fits in memory. Each peer runs alone, and Redoubt has archiving on.
+//! Measures 256 clients on more data than fits in memory. Each server runs alone, and Redoubt has archiving on.
 
 use super::{SELECT_ONLY, Scenario, ScenarioRun, ScenarioSize, TPCB, mean, pause, remove_dir};
 use crate::accounting::resource_usage;
@@ -21,7 +21,8 @@ const PAIRS: [[PeerName; 2]; 2] =
     [[PeerName::Embedded, PeerName::PgSingle], [PeerName::Processes, PeerName::PgQuorum]];
 
 const CLIENTS: &str = "-c256";
-/// The maximum device reads per transaction allowed for an embedded server, for TPC-B and for `-S`.
+/// The maximum device reads per transaction allowed for an embedded server, for TPC-B and for pgbench's select-only
+/// load.
 const MAX_READS_PER_TRANSACTION: [f64; 2] = [1.5, 1.2];
 
 struct LoadResult {
@@ -30,8 +31,8 @@ struct LoadResult {
     reads: f64,
 }
 
-/// Returns the memory available to a peer, its clients and the kernel's page cache together. For a single server, this
-/// is two fifths of the data size.
+/// Returns the memory available to a server, its clients and the kernel's page cache together. For a single server,
+/// this is two fifths of the data size.
 pub(super) fn memory_bytes(name: PeerName, scale: u32) -> u64 {
     /// The minimum amount of memory. PostgreSQL's backends need most of it.
     const MIN_BYTES: u64 = 1_200_000_000;
@@ -63,7 +64,8 @@ fn measure(run: &mut ScenarioRun<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the results of TPC-B, over the second half of the rounds, and of `-S`.
+/// Measures one server. Returns the results of TPC-B, over the second half of the rounds, and of pgbench's select-only
+/// load.
 fn measure_peer(run: &mut ScenarioRun<'_>, name: PeerName) -> Result<[LoadResult; 2], String> {
     let ScenarioSize { seconds, rounds, scale } = run.size;
     let mut settings = vec![format!("shared_buffers={}kB", SMALL_CACHE_KB * scale)];
@@ -141,7 +143,7 @@ fn measure_load(
     Ok(LoadResult { tps: load.tps, reads: each[0] })
 }
 
-/// Runs `work` and also returns its costs: disk reads, kB read, kB written, and the peer's CPU time in microseconds.
+/// Runs `work` and also returns its costs: disk reads, kB read, kB written, and the server's CPU time in microseconds.
 /// Dirty data in the kernel's page cache is flushed, so it counts as written.
 fn with_costs<T>(peer: &Peer, work: impl FnOnce() -> Result<T, String>) -> Result<(T, [f64; 4]), String> {
     let counts = || {

@@ -1,4 +1,4 @@
-//! Measures a deployment across three zones, with a tenth of the data in `shared_buffers`. Each peer runs alone, over
+//! Measures a deployment across three zones, with a tenth of the data in `shared_buffers`. Each server runs alone, over
 //! the same network links.
 
 use super::storage::memory_bytes;
@@ -70,7 +70,7 @@ fn start_redoubt(run: &ScenarioRun<'_>, cache: &str) -> Result<(u16, Vec<OwnedPr
     wait_until("the writer answers", 100, || run.sql(port, "SELECT").is_ok()).map(|()| (port, members))
 }
 
-/// Measures one peer. The first of `processes` must be the writer.
+/// Measures one server. The first of `processes` must be the writer.
 fn measure_peer(
     run: &mut ScenarioRun<'_>,
     network: &Network,

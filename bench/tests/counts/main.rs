@@ -23,7 +23,7 @@ use tracer::{SyscallCounts, Tracer};
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The number of transactions in the short run and in the long run.
+/// The number of transactions in the short run, whose counts are subtracted from those of the long run.
 const SHORT_RUN_TRANSACTIONS: u32 = 100;
 const LONG_RUN_TRANSACTIONS: u32 = 1100;
 /// How many times a count that is too high is measured. Other processes can only increase a count (a thread that is

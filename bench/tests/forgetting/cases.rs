@@ -93,7 +93,7 @@ const AFTER_COMMIT: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "SET synchronous_commit = off;", "DO"),
 ];
 
-/// Scripts whose durable condition is something other than the existence of a row, each with its condition.
+/// Scripts whose commit is checked by a condition other than the existence of a row, each with its SQL condition.
 const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
     ((ALL_PROTOCOLS, "", "SELECT setval('s', #)", "SELECT"), "(SELECT last_value >= # FROM s)"),
     (
@@ -120,7 +120,7 @@ const OTHER_COMMITTERS: &[(ScriptTemplate, &str)] = &[
     ),
 ];
 
-/// The transaction whose commit the `OBSERVERS` see.
+/// The transaction whose commit the `OBSERVER_SCRIPTS` see.
 const OBSERVED_TRANSACTION: &str = "INSERT INTO marks VALUES (#, 'old') / BEGIN / INSERT INTO t VALUES (#) / \
     UPDATE marks SET mark = 'told' WHERE id = # / SELECT pg_advisory_xact_lock(#) / NOTIFY c#, 'told'";
 
@@ -168,8 +168,8 @@ const PREDECESSOR_TRANSACTION: &str = "INSERT INTO hot VALUES (#, 0) / INSERT IN
     INSERT INTO t VALUES (#) / DELETE FROM marks WHERE id = -# / UPDATE hot SET n = 1 WHERE id = #";
 pub const DEPENDENT_UPDATE: &str = "UPDATE hot SET n = n + 1 WHERE id = #";
 
-/// The statements that a dependent transaction continues with. Each response would be different without the commit that
-/// the transaction depends on.
+/// The statements that a transaction runs after it has come to depend on another's commit that is not durable yet. Each
+/// response would be different without that commit.
 const DEPENDENTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "COMMIT", "COMMIT"),
     (ALL_PROTOCOLS, "", "INSERT INTO history VALUES (#) / COMMIT", "COMMIT"),
@@ -192,7 +192,8 @@ const DEPENDENTS: &[ScriptTemplate] = &[
     (ALL_PROTOCOLS, "", "SELECT 1/(id - #) FROM t WHERE id = #", "by zero"),
 ];
 
-/// Like `DEPENDENTS`, but for the first statement of a transaction, whose snapshot contains only durable commits.
+/// Like `DEPENDENT_SCRIPTS`, but for the first statement of a transaction, whose snapshot contains only durable
+/// commits.
 const FIRST_DEPENDENTS: &[ScriptTemplate] = &[
     (SOCKET_PROTOCOLS, "BEGIN", "DELETE FROM marks WHERE id IN (#, -#)", "DELETE 1"),
     (
@@ -222,8 +223,8 @@ fn dependent_case(dice: &mut SeededRng) -> Case {
     Case { clients, durable_condition: ROW_EXISTS }
 }
 
-/// Returns a random case. Observing an asynchronous commit makes all commits synchronous for a while, which would hide
-/// bugs, so only the late cases of a seed do that.
+/// Returns a random case. A case observes an asynchronous commit only if `is_late` is set, near the end of a seed.
+/// Doing so makes all commits synchronous for a while, which would hide bugs in later cases.
 pub fn random_case(dice: &mut SeededRng, is_late: bool) -> Case {
     match dice.below(14) {
         10.. => dependent_case(dice),

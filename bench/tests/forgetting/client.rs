@@ -10,9 +10,9 @@ use std::thread::JoinHandle;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Protocol {
     Simple,
-    /// A Sync after each statement.
+    /// The extended protocol, with a Sync after each statement.
     Extended,
-    /// A Flush after each statement, and one Sync.
+    /// The extended protocol, with a Flush after each statement and one Sync at the end.
     Pipeline,
     Replication,
     /// A session without a socket, as used by the Data API and the console.

@@ -169,8 +169,8 @@ fn last_statement(file: &FileRun) -> String {
     file.exchanges.last().map(|exchange| exchange.statement.trim().to_string()).unwrap_or_default()
 }
 
-/// Writes the files and specs that pass now to the lists that the ratchet test enforces. The first file of the schedule
-/// always runs, whether it passes or not, because it creates the shared tables.
+/// Writes the names of the files and specs that pass now to the lists in `passing/`, which a test then requires to keep
+/// passing. The first file of the schedule always runs, whether it passes or not, because it creates the shared tables.
 fn accept_passing(suite: &Suite, score: &Score) -> Result<(), String> {
     let list = |names: Vec<&str>| names.into_iter().map(|name| format!("{name}\n")).collect::<String>();
     let files = score.files.iter().filter(|file| file.passed).map(|file| file.name.as_str()).collect();

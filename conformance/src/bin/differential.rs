@@ -191,8 +191,8 @@ fn run(options: &Options) -> Result<bool, String> {
     Ok(clean)
 }
 
-/// Returns Redoubt's settings for a seed. With the plan verifier on, index scans recheck rows that they otherwise
-/// trust, so some seeds turn it off.
+/// Returns Redoubt's settings for a seed. Some seeds turn the plan verifier off, because with it on, index scans
+/// recheck rows and so could hide errors in the paths that skip the recheck.
 fn settings_for_seed(seed: u64) -> &'static [&'static str] {
     if seed % 4 == 1 { &["redoubt.verify_plans=off"] } else { &[] }
 }

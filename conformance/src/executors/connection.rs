@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, TcpStream};
 
 /// The protocol number of a CancelRequest, which gets no response.
 const CANCEL: u32 = 80_877_102;
-/// The name of the proxy's own savepoint.
+/// The name of the savepoint that the proxy uses to undo each trial run of a query.
 const SAVEPOINT: &str = "both_executors";
 
 /// The buffered messages from one side of the connection: the client or the server.
@@ -60,7 +60,7 @@ impl MessageStream {
     }
 }
 
-/// A proxied connection. `state` is the transaction status of the last ReadyForQuery.
+/// A connection through the proxy that compares the executors. `transaction_status` is that of the last ReadyForQuery.
 struct Connection<'a> {
     shared: &'a Shared,
     client: MessageStream,
@@ -178,7 +178,7 @@ impl Connection<'_> {
         Ok(found)
     }
 
-    /// Runs one of the proxy's own statements, which must succeed.
+    /// Runs a statement that the proxy itself issues, such as SAVEPOINT. It must succeed.
     fn command(&mut self, sql: &str) -> Result<()> {
         match self.query(sql)?.error {
             None => Ok(()),

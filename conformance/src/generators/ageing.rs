@@ -1,5 +1,5 @@
-//! Ages a table in the same way on both servers, by adding TOASTed values, added and dropped columns, new indexes,
-//! policies, triggers and a subscriber.
+//! Ages a table: gives it the history that a long-lived table has, in the same way on both servers. This includes
+//! TOASTed values, added and dropped columns, new indexes, policies, triggers and a subscriber.
 //!
 //! Each step is a template from `steps.rs`, filled in from PostgreSQL's catalogs. The table's original columns keep
 //! their names and order, so a generator's statements stay valid unless they depend on the number of columns. Steps run
@@ -19,15 +19,15 @@ use steps::{Effect, StepKind};
 use subscriber::Subscriber;
 use table::Table;
 
-/// Returns and deletes the rows that the triggers of aged tables have logged.
+/// SQL that returns and deletes the rows logged by the test triggers that were added to tables.
 pub(super) const TRIGGER_LOG: &str = "DELETE FROM ageing.log RETURNING *";
 
-/// Discards the cached plans of a PostgreSQL session, whose trigger functions otherwise fail after a column of their
-/// row changes its type.
+/// SQL that discards the cached plans of a PostgreSQL session. Without it, the session's trigger functions fail after a
+/// column of their table changes its type.
 pub(super) const REPLAN: &str = "DISCARD PLANS";
 
-/// The schedule of subscriptions, in steps. A server with a replication slot writes rows differently, so most of the
-/// time there is no subscription.
+/// The number of steps before a logical replication subscription is first created. A server with a replication slot
+/// writes rows differently, so most steps run without a subscription.
 const FIRST_SUBSCRIPTION: usize = 20;
 const SUBSCRIPTION_LENGTH: usize = 40;
 const SUBSCRIPTION_PERIOD: usize = 120;
@@ -40,14 +40,14 @@ pub(super) struct Ageing {
     pub dice: SeededRng,
     /// The kinds of steps to choose from, each repeated as often as its weight.
     kinds: Vec<&'static StepKind>,
-    /// The number of steps sent to PostgreSQL so far.
+    /// The number of random schema changes and other steps sent to PostgreSQL so far.
     steps: usize,
     subscriber: Option<Subscriber>,
-    /// The step at which the next subscription begins, or at which the current one began.
+    /// The step number at which the next logical replication subscription begins, or at which the current one began.
     subscription_step: usize,
 }
 
-/// An ageing step that has been run on PostgreSQL, with its response.
+/// One random change to a table that has been run on PostgreSQL, with PostgreSQL's response.
 struct Step {
     kind: &'static StepKind,
     sql: String,
@@ -55,8 +55,8 @@ struct Step {
 }
 
 impl Ageing {
-    /// Creates the ageing state. `extra_kinds` are the kinds of steps, in addition to [`steps::HARMLESS`], that the
-    /// generator's statements tolerate.
+    /// Creates the state for applying random schema changes and maintenance to tables. `extra_kinds` are the kinds of
+    /// steps, in addition to [`steps::ROW_PRESERVING_STEPS`], that the generator's statements tolerate.
     pub(super) fn new(
         servers: &Servers,
         seed: u64,
@@ -83,8 +83,8 @@ impl Ageing {
         if self.dice.chance(40) { "bound" } else { "NONE" }
     }
 
-    /// Runs `steps` random steps on a table, updates some rows, and compares all rows. No other session may be in a
-    /// transaction.
+    /// Applies `steps` random schema changes or maintenance steps to a table, updates some rows, and compares all rows
+    /// between the servers. No other session may be in a transaction.
     pub(super) fn age(&mut self, table: &str, steps: usize, tally: &mut Tally) -> Result<(), String> {
         if self.steps >= self.subscription_step + SUBSCRIPTION_LENGTH {
             self.unsubscribe(tally)?;
@@ -103,7 +103,7 @@ impl Ageing {
         self.compare_rows(table)
     }
 
-    /// Ages each of these newly created tables.
+    /// Applies random schema changes and maintenance to each of these newly created tables.
     pub(super) fn age_each(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         tables.iter().try_for_each(|table| {
             let steps = 1 + self.dice.below(8);
@@ -111,7 +111,8 @@ impl Ageing {
         })
     }
 
-    /// Runs a few steps on one of these tables, preferring the one that has a subscriber.
+    /// Applies a few random schema changes or maintenance steps to one of these tables, preferring the one that has a
+    /// logical replication subscriber.
     pub(super) fn age_one_of(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         let published =
             tables.iter().find(|table| self.subscriber.as_ref().is_some_and(|it| it.table == **table));
@@ -136,7 +137,8 @@ impl Ageing {
         self.compare_rows(table)
     }
 
-    /// Ages a table in PostgreSQL only, and returns the steps that can be part of a script.
+    /// Applies random schema changes and maintenance to a table in PostgreSQL only. Returns the statements that can be
+    /// included in a replayable script.
     pub(super) fn dry_run(
         &mut self,
         table: &str,
@@ -154,8 +156,8 @@ impl Ageing {
         Ok(script)
     }
 
-    /// Compares the subscriber's copy with the table and ends the subscription. A generator calls this before it
-    /// commits its own DDL, and when it finishes.
+    /// Compares the logical replication subscriber's copy with the published table, and ends the subscription. A
+    /// generator calls this before it commits any DDL itself, and when it finishes.
     pub(super) fn unsubscribe(&mut self, tally: &mut Tally) -> Result<(), String> {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
         self.subscription_step += SUBSCRIPTION_PERIOD;
@@ -176,8 +178,8 @@ impl Ageing {
         Ok(None)
     }
 
-    /// Fills in a template and runs it on PostgreSQL. Returns `None` if it does not apply to the table. For DDL and for
-    /// key sizes, an error from PostgreSQL decides that.
+    /// Fills in a step template and runs it on PostgreSQL. Returns `None` if the step does not apply to the table. That
+    /// includes DDL that PostgreSQL rejects, and keys that it finds too large.
     fn try_on_postgres(
         &mut self,
         table: &Table,

@@ -114,7 +114,7 @@ struct ChangeGenerator {
     dice: SeededRng,
     /// An offset that is larger than any key used so far.
     key_shift: u32,
-    /// The table that has been aged since the last refill.
+    /// The table that has received random schema changes since the tables were last refilled.
     aged_table: &'static str,
 }
 

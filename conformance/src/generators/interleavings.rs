@@ -30,7 +30,7 @@ struct Run {
     replicas: Replicas,
     /// The steps of the current case.
     script: Vec<String>,
-    /// The first outcome of the current case that was not `Same`.
+    /// The first comparison in the current case in which the servers' results were not the same.
     verdict: Comparison,
 }
 

@@ -23,7 +23,7 @@ pub(super) use player::NEW_SCHEMA;
 
 pub const GENERATOR: Generator = Generator { name: "migrations", cases: 40, run };
 
-/// The number of ageing steps before every case, and after some cases.
+/// The number of random schema changes or maintenance steps applied to a table before every case, and after some cases.
 const AGEING_STEPS: usize = 6;
 
 /// Replays a script printed by a failed case. If it fails again, the returned tally contains the minimized script, with
@@ -83,8 +83,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     Ok(())
 }
 
-/// Appends ageing steps for one table to the steps that create the tables. They become part of the script, so they are
-/// replayed and minimized too.
+/// Appends random schema changes and maintenance for one table to the steps that create the tables. They become part of
+/// the script, so they are replayed and minimized too.
 fn with_ageing_steps(
     ageing: &mut Ageing,
     mut steps: Vec<Step>,

@@ -108,8 +108,8 @@ fn dump_and_restore(servers: &Servers) -> Result<(), String> {
     psql.wait().and(written).map_err(explain)
 }
 
-/// Removes the operator classes of format 4 from a partition key. Rows are compared regardless of which partition
-/// contains them.
+/// Removes from a dumped partition key the legacy operator classes of storage format 4, which PostgreSQL lacks. Rows
+/// may then be in other partitions, which the comparison ignores.
 fn with_default_opclasses(line: &str) -> String {
     match line.split_once(" redoubt_format_4.").filter(|_| line.starts_with("PARTITION BY")) {
         Some((before, rest)) => {

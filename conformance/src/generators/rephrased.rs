@@ -47,10 +47,11 @@ const UNRELATED_DDL: &[&str] = &[
 /// The values for `$1`, `$2` and `$3`.
 type Values = [&'static str; 3];
 
-/// One form of the query. It runs in a transaction that is rolled back.
+/// One way of running the query under test, such as with different settings or through a view. It runs in a transaction
+/// that is rolled back.
 struct QueryForm {
     set_up: String,
-    /// One statement per set of values. Some forms cover only the first sets.
+    /// One statement for each set of parameter values. Some ways of running the query cover only the first few sets.
     statements: Vec<String>,
 }
 

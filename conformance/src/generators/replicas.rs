@@ -19,12 +19,13 @@ use transaction::{ASYNCHRONOUS, COMMITS, Ending, ROLLBACKS, Table};
 
 const ROW_EXECUTOR: &str = "SET LOCAL redoubt.executor = row; ";
 const DATAFUSION: &str = "SET LOCAL redoubt.executor = datafusion; ";
-/// The setting for a query that DataFusion can run only in part.
+/// SQL that makes the planner use DataFusion wherever it can. Used for a query that DataFusion can run only in part.
 const PARTLY_DATAFUSION: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
 /// A statement that makes all earlier log records durable, including those of open transactions.
 const FLUSH_STATEMENT: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
 const TABLES_PER_ROUND: usize = 3;
-/// The minimum number of sync points in a round. Each recorded query is run at one sync point in this many.
+/// The minimum number of times per round that the replicas are synchronized with the writer and compared. Each recorded
+/// query is run at only one in this many of those points.
 const SYNC_POINTS: usize = 4;
 /// The number of scans needed to cache a table. The column cache loads a changed block only after eight scans have read
 /// its page.
@@ -53,13 +54,13 @@ struct Sessions {
     /// A second session on the reader, which keeps a snapshot open while a transaction ends.
     old_snapshot: RawClient,
     dice: SeededRng,
-    /// The queries that the generator has recorded since the last round.
+    /// The queries that the generator has recorded since they were last run on the replicas.
     queries: Vec<Query>,
-    /// Full scans of the tables that the round changes. They run at every sync point, so that the column cache contains
-    /// the tables.
+    /// Full scans of the tables being changed. They run at every comparison with the replicas, so that the column cache
+    /// contains the tables.
     scans: Vec<Query>,
     sync_points: usize,
-    /// The round's statements so far.
+    /// The statements run so far in the current round of replica checks.
     script: String,
 }
 
@@ -74,7 +75,7 @@ impl Replicas {
         servers.replicas.map(|ports| Sessions::open(servers, ports, seed)).transpose().map(Replicas)
     }
 
-    /// Records a query, with its settings, for the next round. The round skips statements that write.
+    /// Records a query, with its settings, to be run on the replicas later. Statements that write are skipped then.
     pub(super) fn record(&mut self, text: &str, rows: RowExtractor) {
         if let Some(sessions) = &mut self.0 {
             sessions.queries.push(Query { text: text.into(), rows });
@@ -227,8 +228,8 @@ impl Sessions {
         query_rows(&mut self.old_snapshot, "ROLLBACK").map(|_| true)
     }
 
-    /// Runs a sync point: waits until the replicas have caught up with the writer, and compares the scans and a share
-    /// of the recorded queries.
+    /// Waits until the replicas have caught up with the writer, and then compares the results of the table scans and of
+    /// some of the recorded queries.
     fn sync_and_compare(&mut self, state: &'static str, tally: &mut Tally) -> Result<(), String> {
         let unlimited = "SET LOCAL statement_timeout = 0";
         query_rows(&mut self.writer, &format!("{unlimited}; {FLUSH_STATEMENT}"))?;

@@ -14,8 +14,8 @@ const STEPS_PER_AGEING: usize = 10;
 const CLEAR: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
 
-/// The statements that start a history. In all templates, `<name>` is the current name of that object, `#` is the step
-/// number, and `?` is an expression.
+/// The statements that begin each sequence of random DDL. In all templates, `<name>` is the current name of that
+/// object, `#` is the step number, and `?` is an expression.
 const START: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app, lib, public;
     CREATE TYPE lib.<mood> AS ENUM ('<low>', 'high');
     CREATE TYPE lib.<pair> AS (spare int, <left> int);
@@ -45,7 +45,8 @@ const EXPRESSIONS: &[&str] = &[
     "coalesce((NULL::<pair>).<left>, ?)",
 ];
 
-/// Each entry has the innermost integer for its expressions, a definition, and a statement that uses the definition.
+/// Templates of object definitions. Each entry has the integer operand to use inside its expressions, the definition,
+/// and a statement that uses the defined object.
 const DEFINITIONS: &[[&str; 3]] = &[
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, feels::text FROM <one> WHERE ? > 1", "TABLE d#"],
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, other FROM <one> FULL JOIN two USING (<word>)", "TABLE d#"],
@@ -172,7 +173,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     Ok(())
 }
 
-/// Generates the statements of random DDL histories, for a database that has `citext`.
+/// Generates sequences of random DDL statements, for a database that has `citext`.
 pub struct SchemaHistory {
     dice: SeededRng,
     /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
@@ -182,8 +183,8 @@ pub struct SchemaHistory {
 }
 
 impl SchemaHistory {
-    /// The number of steps in a history. Early steps mostly define objects, and late ones change the objects that those
-    /// refer to.
+    /// The number of steps in a sequence of random DDL. Early steps mostly define objects, and late ones change the
+    /// objects that those refer to.
     pub const STEPS: usize = 30;
 
     /// Creates the generator for a seed.
@@ -191,7 +192,7 @@ impl SchemaHistory {
         SchemaHistory { dice: SeededRng::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
     }
 
-    /// Starts a new history and returns its first statements.
+    /// Starts a new sequence of random DDL, and returns its first statements.
     pub fn begin(&mut self) -> String {
         (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
         self.fill(START, 0)
@@ -244,7 +245,7 @@ struct History<'a> {
 }
 
 impl History<'_> {
-    /// Runs one history, up to the first step with a difference.
+    /// Runs one sequence of random DDL on both servers, up to the first step whose results differ.
     fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
         self.script = self.switches.random_settings() + &ddl.begin();
         self.both.execute(CLEAR)?;

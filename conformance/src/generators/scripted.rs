@@ -36,7 +36,8 @@ pub const ROW_LOCKS: Generator = Generator {
     run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
 };
 
-/// One case in this many ages a table, and is followed by `ctl check`.
+/// The interval, in cases, at which a table gets random schema changes and maintenance. Such a case is followed by `ctl
+/// check`.
 const CASES_PER_AGEING: usize = 10;
 const AGEING_STEPS: usize = 6;
 /// The prefix of the first line of a printed case.
@@ -87,7 +88,8 @@ fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally
     Ok(())
 }
 
-/// Replaces each `\age` with ageing steps that PostgreSQL accepts for its table, or removes it if the case is not aged.
+/// Replaces each `\age` step with random schema changes and maintenance that PostgreSQL accepts for its table. If
+/// `ageing` is `None`, the step is removed.
 fn with_ageing(
     drawn: Vec<Step>,
     mut ageing: Option<&mut Ageing>,

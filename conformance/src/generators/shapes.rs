@@ -15,7 +15,7 @@ use random::{Space, dimensions, shape};
 
 pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
 
-/// The number of cases per shape that is used for an index search.
+/// The interval, in cases, at which a shape is chosen as the argument of an index search.
 const CASES_PER_PROBE: usize = 10;
 const CASES_PER_AGEING: usize = 5;
 

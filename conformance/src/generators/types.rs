@@ -22,9 +22,10 @@ pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len(
 /// The number of statements that run on the same tables.
 const ROUND_CASES: usize = 40;
 const CASES_PER_AGEING: usize = 20;
-/// The tables of a round. Every statement reads the first one.
+/// The names of the test tables. Every statement reads the first one.
 const TABLES: [&str; 3] = ["a", "b", "c"];
-/// Settings for PostgreSQL, which loses rows when it prunes partitions below a Memoize node.
+/// SQL that disables Memoize and partition pruning in PostgreSQL, which loses rows when it prunes partitions below a
+/// Memoize node.
 const PLAIN_PLANS: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
 /// The plan methods that may be switched off in Redoubt.
 const METHODS: [&str; 8] =

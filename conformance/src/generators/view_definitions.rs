@@ -4,7 +4,7 @@ use super::Servers;
 use crate::raw_client::{Message, RawClient};
 use crate::side_by_side::{Comparison, RowExtractor, SETTINGS, compare_named, first_error};
 
-/// A view cannot have a column of a pseudo-type, such as `record`.
+/// The SQLSTATE that CREATE VIEW raises for a column of a pseudo-type, such as `record`.
 const INVALID_TABLE_DEFINITION: &str = "42P16";
 
 /// A Redoubt session that checks view definitions. It is separate from the generator's session, so that the latter

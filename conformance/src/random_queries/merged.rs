@@ -58,13 +58,13 @@ fn occurs_once(columns: &[String], name: &str) -> bool {
 }
 
 impl RandomQueries {
-    /// Returns a query over merged columns whose rows may be in any order.
+    /// Returns a query on columns merged by JOIN ... USING, whose rows may be in any order.
     pub(super) fn merged_columns_query(&mut self) -> String {
         let template = *self.dice.pick(QUERIES);
         self.merged_query(template)
     }
 
-    /// Returns a query over merged columns whose ORDER BY fully determines the order of its rows.
+    /// Returns a query on columns merged by JOIN ... USING, whose ORDER BY fully determines the order of its rows.
     pub(super) fn ordered_by_merged_columns(&mut self) -> String {
         self.merged_query("SELECT @a {|AS x|AS @name} FROM @from ORDER BY @b {|DESC}, @a::text")
     }

@@ -8,10 +8,10 @@ use super::RandomQueries;
 use super::nesting::SETTINGS;
 use super::views::FAVOUR_LOOKUPS;
 
-/// SQL that creates the tables. It runs after [`super::TABLES`].
+/// SQL that creates the tables for these queries. It runs after [`super::CREATE_TABLES_SQL`].
 pub const PUSHDOWN_TABLES: &str = include_str!("hiding.sql");
 
-/// FROM clauses that select the entries whose `given` is a number.
+/// A template of FROM clauses that select the rows of `entries` whose text column `given` holds a number.
 const NUMBERS: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
     |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
     |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
@@ -39,7 +39,8 @@ const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
 const AS_JOIN: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
 
 impl RandomQueries {
-    /// Returns a join with such a subquery, preceded by SET LOCAL commands.
+    /// Returns a join whose result would change if its condition were pushed down into its subquery. It is preceded by
+    /// SET LOCAL commands.
     pub fn pushdown_hazard_query(&mut self) -> String {
         let settings = if self.dice.chance(50) { FAVOUR_LOOKUPS } else { *self.dice.pick(SETTINGS) };
         let [one, other] = [(); 2].map(|()| self.dice.pick(SUBQUERIES).replace("<numbers>", NUMBERS));

@@ -14,8 +14,8 @@ impl RandomQueries {
         query
     }
 
-    /// Returns a SELECT of two integers with one of these constructs. `rows` is the FROM and WHERE clauses, which
-    /// provide the columns `own`.
+    /// Returns a SELECT of two integers that uses a construct which planners tend to get wrong. `rows` is the FROM and
+    /// WHERE clauses, which provide the columns `own`.
     pub(super) fn varied_select(&mut self, own: &[String], outer: &[String], rows: &str) -> String {
         let (a, b, far) = (self.dice.pick(own), self.dice.pick(own), self.operand(outer));
         let table = self.dice.pick(TABLES);

@@ -57,8 +57,8 @@ fn only_changed_blocks_are_read_again() {
     assert!(error.is_err_and(|error| error.contains("permission denied for table t")));
 }
 
-/// Each column is refreshed by the scans that read it, and can then be combined with columns that other scans
-/// refreshed.
+/// Checks that cached columns stay correct when blocks change. Each column is refreshed by the scans that read it, and
+/// can then be combined with columns that other scans refreshed.
 #[test]
 fn changed_blocks_are_spliced_into_the_columns() {
     let server = start(&[]);
@@ -186,7 +186,8 @@ fn serializable_scans_conflict_with_concurrent_writes() {
     assert_eq!(cache_counter(&server, "blks_hit"), 0);
 }
 
-/// Sessions with old snapshots and uncommitted changes share the cache, and each must still see its own rows.
+/// Checks snapshot isolation in the column cache. Sessions with old snapshots and uncommitted changes share the cache,
+/// and each must still see its own rows.
 #[test]
 fn every_snapshot_sees_its_own_rows() {
     [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 400));
@@ -300,7 +301,8 @@ fn compare_executors(server: Server) {
     }
 }
 
-/// The hash table must not be built from the many rows of the large table that remain after the first join.
+/// Checks which side of a two-key join is hashed. The hash table must not be built from the many rows of the large
+/// table that remain after the first join.
 #[test]
 fn a_join_on_two_keys_hashes_the_smaller_side() {
     let server = start(&[]);

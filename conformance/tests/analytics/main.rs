@@ -183,7 +183,7 @@ fn check_memory_bound(server: &Server) {
     assert_eq!(server.psql(&format!("{few} {sql}")), "1000000");
 }
 
-/// A nested loop runs its inner side again when that does not fit in memory.
+/// Checks that a nested loop works when its inner side does not fit in memory. It then runs the inner side again.
 #[test]
 fn a_nested_loop_spills_whatever_its_inner_side_is() {
     let server = Server::start(&scratch_dir("analytics-rerun").join("data"));

@@ -44,7 +44,8 @@ fn sorting_by_equivalent_keys_gives_the_requested_order() {
     check("SELECT DISTINCT ON (k, id / 9) id FROM t WHERE k = 1 ORDER BY k, id / 9, id DESC", "4");
 }
 
-/// PostgreSQL 15 does not return these results in the requested order.
+/// Checks the sort order when grouping sets make two otherwise equal keys differ. PostgreSQL 15 does not return these
+/// results in the requested order.
 #[test]
 fn grouping_sets_make_equal_keys_differ() {
     let server = start();

@@ -84,7 +84,8 @@ fn a_function_that_no_row_needs_is_not_called() {
     assert_eq!(start().psql(&format!("SET redoubt.datafusion_above_cost = 0; {query}")), "20000");
 }
 
-/// Otherwise a second reader of the WITH query would continue after the row that failed.
+/// Checks that an error in the rows that the row executor supplies to DataFusion ends the statement. Otherwise a second
+/// reader of the WITH query would continue after the row that failed.
 #[test]
 fn an_error_in_rows_supplied_to_datafusion_ends_the_statement() {
     let server = start();

@@ -210,7 +210,7 @@ fn windows_spill() {
     assert!(is_chosen("k") && !is_chosen("k > 0"));
 }
 
-/// With 1 MB of memory there are more runs than a single merge pass can handle.
+/// Checks that sorts spill to disk. With 1 MB of memory there are more sorted runs than a single merge pass can handle.
 #[test]
 fn sorts_spill() {
     let server = Server::start(&scratch_dir("analytics-sorts").join("data"));
@@ -224,7 +224,8 @@ fn sorts_spill() {
     check_spilling(&server, &["1MB"], &[format!("{query} LIMIT 9 OFFSET 500000")]);
 }
 
-/// There are tens of billions of pairs with equal keys.
+/// Checks that semi and anti joins stop at the first match. The test data has tens of billions of pairs with equal
+/// keys, so they would not finish otherwise.
 #[test]
 fn semi_and_anti_joins_stop_at_the_first_match() {
     let server = Server::start(&scratch_dir("analytics-existence").join("data"));

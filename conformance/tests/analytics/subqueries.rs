@@ -7,8 +7,8 @@ const FORCED: &str = "SET redoubt.executor = datafusion";
 /// A setting with which `auto` uses DataFusion wherever it can.
 const EAGER: &str = "SET redoubt.datafusion_above_cost = 0";
 
-/// `o` has the outer rows, and `u` has a unique key. `v` has rows that cause a division by zero, after one row that
-/// does not.
+/// SQL that creates the test tables. `o` has the outer rows, and `u` has a unique key. `v` has rows that cause a
+/// division by zero, after one row that does not.
 const TABLES: &str = "
     CREATE TABLE o AS SELECT id, id % 3 + 1 AS k, 'a'::char(2) AS c FROM generate_series(1, 100000) id;
     CREATE TABLE u (k int PRIMARY KEY, x int); INSERT INTO u SELECT g, 9 - g FROM generate_series(1, 5000) g;

@@ -50,7 +50,7 @@ fn start(dir: &Path, words: &[&str]) -> Server {
     start_with_env(dir, words, |command| command)
 }
 
-/// Like `start`, with a function that changes the server's environment.
+/// Starts a server with archiving on, after calling `change` to adjust its environment.
 fn start_with_env(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
     // Behind a router, the instances listen on the following ports.
     let has_router = words.contains(&"--processes") || words.iter().any(|word| word.starts_with("--join"));

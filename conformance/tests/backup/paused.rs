@@ -42,7 +42,7 @@ impl Drop for PausedCommand {
     }
 }
 
-/// Like `wait_until`, but sleeps between checks to leave CPU time for the command.
+/// Waits until `condition` holds, sleeping between checks to leave CPU time for the paused command.
 fn poll_until(what: &str, mut condition: impl FnMut() -> bool) {
     wait_until(what, || {
         std::thread::park_timeout(Duration::from_millis(20));

@@ -70,7 +70,8 @@ fn repeated_restore_tests_let_the_base_backup_finish() {
     wait_until("one passes", || run_restore_test(&home.0).is_ok());
 }
 
-/// The object is well formed, so only a comparison with the volume can show that its pages are wrong.
+/// Checks that the restore test detects an archive object with wrong pages. The object is well formed, so only a
+/// comparison with the volume can show that its pages are wrong.
 #[test]
 fn pages_that_differ_from_the_volume_are_detected() {
     let home = DataDir::new("differing");

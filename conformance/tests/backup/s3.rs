@@ -27,7 +27,7 @@ use std::process::Command;
 
 const ROWS: &str = "SELECT count(*) FROM t";
 
-/// The store takes seconds to start, so all these tests share one.
+/// Runs all archive tests against SeaweedFS. The S3 server takes seconds to start, so they share one.
 #[test]
 fn the_archive_works_on_seaweedfs() {
     let Some(store) = &S3Server::start() else { return };
@@ -183,7 +183,8 @@ fn a_region_is_lost(store: &S3Server) {
     });
 }
 
-/// The standby is disconnected during the last commits, and fetches them when it is promoted.
+/// Checks the promotion of a standby in another region. The standby is disconnected during the last commits, and
+/// fetches them when it is promoted.
 fn a_region_takes_over(store: &S3Server) {
     let (home, region, (near, _link)) =
         (DataDir::new("planned"), Region::new("planned"), store.location("planned"));

@@ -52,7 +52,8 @@ fn lost_log_of_a_snapshot_is_restored() {
     assert_eq!(query_restored(&home.0, &["--snapshot", "s"], "TABLE t"), "7");
 }
 
-/// Nodes retain their log while writes continue. If they have discarded it anyway, the test tries the next object.
+/// Checks that a damaged log object in the archive is replaced with log from the storage nodes. Nodes retain their log
+/// while writes continue. If they have discarded it anyway, the test tries the next object.
 #[test]
 fn log_is_fetched_from_the_nodes_again() {
     let (home, port) = (DataDir::new("refetched"), unused_port());

@@ -50,7 +50,8 @@ fn restored_sum(dir: &Path) -> String {
     Server::start(&new).psql("SELECT sum(n) FROM t")
 }
 
-/// The owner object is replaced by a named pipe, so every attempt to read it hangs.
+/// Checks that an unresponsive archive store delays neither a switchover nor a pause. The object that records the
+/// archive's owner is replaced by a named pipe, so every attempt to read it hangs.
 #[test]
 fn a_hanging_store_delays_neither_a_switchover_nor_a_pause() {
     let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);

@@ -119,7 +119,7 @@ impl Machines {
         self.wait_for(id, "SELECT pg_reload_conf()", "t");
     }
 
-    /// Whether an instance enforces [`REJECTING_RULES`].
+    /// Whether an instance enforces [`REJECTING_HBA_RULES`].
     fn has_rejecting_rules(&self, id: u16) -> bool {
         let mut answer = Ok(String::new());
         wait("the rules answer", || {

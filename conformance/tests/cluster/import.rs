@@ -14,7 +14,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
 
-/// A function that blocks on the target while the test holds an advisory lock. This pauses an import at a known step.
+/// SQL that creates a function which blocks on the target while the test holds an advisory lock. This pauses an import
+/// at a known step.
 const GATE: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
                     AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN true; END'";
 const AT_GATE: &str =
@@ -25,7 +26,7 @@ const LEFT_ON_SOURCE: &str = "SELECT slot_name FROM pg_replication_slots
 struct Servers {
     postgres: Postgres,
     redoubt: Server,
-    /// The source and (below) target URIs that are passed to the command.
+    /// The source server's URI, as passed to `redoubt import`.
     source: String,
     target: String,
 }

@@ -45,11 +45,12 @@ use std::process::Command;
 use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-/// The number of ports per cluster: its own, then those that tests use for endpoints and metrics, and finally the one
-/// that reserves the range.
+/// The number of ports per test cluster: those that the cluster listens on, those that tests use for endpoints and
+/// metrics, and one that is bound to reserve the range.
 const PORTS_PER_CLUSTER: u16 = 40;
 
-/// Tests hold this lock for reading. The three-machine test with etcd holds it for writing, to have all CPUs to itself.
+/// A lock that lets one test run alone. Tests hold this lock for reading. The three-machine test with etcd holds it for
+/// writing, to have all CPUs to itself.
 static MACHINE_LOCK: RwLock<()> = RwLock::new(());
 
 #[track_caller]

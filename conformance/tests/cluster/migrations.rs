@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
-/// The number of recipes between failovers. It is coprime to the total number of recipes, so that a long run interrupts
-/// each of them.
+/// The number of schema migrations between failovers. It is coprime to the total number of migrations, so that a long
+/// run interrupts each of them.
 const RECIPES_PER_FAILOVER: usize = 5;
 const BY_INDEX: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = on; SET LOCAL enable_bitmapscan = off";

@@ -305,7 +305,8 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
     }
 }
 
-/// The damaged copies are in the majority and have the higher LSN.
+/// Checks that differing copies of a page can be repaired from the minority. The damaged copies are in the majority and
+/// have the higher LSN.
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
     let home = DataDir::with_tables(false);
@@ -378,7 +379,8 @@ fn nodes_of_the_last_release_are_reported_and_keep_serving() {
     assert_eq!(server.psql("CREATE TABLE t AS SELECT 1; TABLE t").lines().last(), Some("1"));
 }
 
-/// A node of release 0.4.0 that catches up by state transfer drops the records that only its own log contains.
+/// Checks the repair of pages that the last release damaged. A node of release 0.4.0 that catches up by state transfer
+/// drops the records that only its own log contains.
 #[test]
 fn pages_damaged_by_the_last_release_are_repaired() {
     const LOAD: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')

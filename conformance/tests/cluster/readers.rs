@@ -74,7 +74,8 @@ fn a_reader_is_a_hot_standby() {
     }
 }
 
-/// Uses more data than fits in the cache, several protection groups, and cached plans.
+/// Checks that a reader sees the writer's changes. The test uses more data than fits in the cache, several protection
+/// groups, and cached plans.
 #[test]
 fn a_reader_sees_the_changes_of_the_writer() {
     let cluster =

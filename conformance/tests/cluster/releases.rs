@@ -15,7 +15,7 @@ const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
 
-/// Changes to make after an upgrade. One of them has no commit record, and therefore gets a time mark.
+/// Changes to make after an upgrade. One of them has no commit record, so a separate log record holds its time.
 const CHANGES: &str =
     "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
 const CHANGED: &str = "SELECT last_value FROM s, later";

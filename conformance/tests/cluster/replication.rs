@@ -4,8 +4,8 @@ use crate::{Client, Cluster, local, wait};
 use redoubt_conformance::{Suite, Target, readable_copy, scratch_dir, unused_port};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-/// `history` has no key, so a change that is applied twice is visible. Every transaction updates `counter`, so a wrong
-/// order is visible too.
+/// SQL that creates the replicated tables. `history` has no key, so a change that is applied twice is visible. Every
+/// transaction updates `counter`, so a wrong order is visible too.
 const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('low', 'high');
     CREATE TABLE counter (id int PRIMARY KEY, n bigint, large text);
     CREATE TABLE history (n bigint, at timestamptz DEFAULT now(), m mood DEFAULT 'low', filler text);

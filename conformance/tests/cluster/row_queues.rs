@@ -122,7 +122,8 @@ fn a_moved_waiter_checks_for_a_deadlock_again() {
     first.with_sql("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
 }
 
-/// The queue keeps advancing, so a cancel may come too late. The test repeats until one arrives in time.
+/// Checks that a transaction can be canceled while it waits in the admission queue. The queue keeps advancing, so a
+/// cancel may come too late; the test repeats until one arrives in time.
 #[test]
 fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = 16 * std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)) + 40;

@@ -14,8 +14,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const DISK_VARIABLE: &str = "REDOUBT_TEST_DISK";
-/// A script that mounts a file system of `$1` bytes on `$0`, and sets up a network whose rules precede its local
-/// routes.
+/// A shell script that mounts a file system of `$1` bytes on `$0`, and sets up networking so that routing rules apply
+/// before local routes.
 const PREPARE: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
     rm "$0.image" && rmdir "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
     shift && exec "$@""#;

@@ -42,7 +42,7 @@ enum Fault {
     StoreHangs,
     StoreLosesResponses,
     StoreThrottles,
-    /// An archived log object is damaged, which a restore to the latest state needs.
+    /// A log object in the archive is damaged. It is one that a restore to the latest state needs.
     ObjectDamaged,
     /// An instance's clock jumps by between a day and a month in either direction, and later jumps back.
     ClockJumps,
@@ -81,7 +81,8 @@ enum Activity {
     Upgrade,
 }
 
-/// The activity and faults that a seed selects. Machines are numbered relative to the writer's.
+/// One round of the fault test: the activity and the two faults that a seed selects. Machines are numbered relative to
+/// the writer's.
 #[derive(Debug)]
 struct Round {
     activity: Activity,

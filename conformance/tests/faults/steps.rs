@@ -27,7 +27,7 @@ struct Operation {
     faults: [Fault; 2],
     /// An amount of free space beyond the disk's reserve with which the operation must be rejected.
     too_little_mb: i64,
-    /// Whether a kill also applies to the server, and not only to the command.
+    /// Whether the operation runs in the server, so that the kill fault must hit the server as well as the command.
     is_in_server: bool,
     prepare: fn(&mut Fixture),
     /// Does what an operator would do after the fault, and checks the result.
@@ -113,7 +113,7 @@ const OPERATIONS: [Operation; 9] = [
     },
 ];
 
-/// A query, and (below) its results for the source now and at its restore point.
+/// A query that summarizes the test table, to tell its current state from that at the restore point.
 const ROWS: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
 const PRESENT: &str = "2500|6250000|4480000";
 const PAST: &str = "5000|12502500|8960000";

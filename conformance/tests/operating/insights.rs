@@ -33,7 +33,8 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
-/// Autovacuum stands in for the worker that prints the history's plans, which runs too briefly to catch.
+/// Checks that a background worker does not prevent an owner from dropping a database. Autovacuum stands in for the
+/// worker that prints the history's plans, which runs too briefly to catch.
 #[test]
 fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     let server = start(&["autovacuum_naptime=1"]);
@@ -49,7 +50,8 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     assert_eq!(PsqlSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
 }
 
-/// Each message is blocked on a lock until it has been sampled.
+/// Checks that the recorded statement history contains no literal values. Each message is blocked on a lock until it
+/// has been sampled.
 #[test]
 fn the_history_holds_no_constants() {
     let server = start(&["autovacuum=off"]);
@@ -141,8 +143,8 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
     );
 }
 
-/// Each command is blocked, at a row of the table or by an open transaction, and its progress is inspected at that
-/// point.
+/// Checks that long-running commands report their progress. Each command is blocked, at a row of the table or by an
+/// open transaction, and its progress is inspected at that point.
 #[test]
 fn long_commands_show_their_progress() {
     let server = start(&["autovacuum=off"]);

@@ -162,7 +162,8 @@ fn nodes_aggregate_all_visible_blocks() {
     }
 }
 
-/// Uses the columns, distributions and conditions of TPC-H query 6.
+/// Checks that a selective scan transfers at most a twentieth of the data. It uses the columns, distributions and
+/// conditions of TPC-H query 6.
 #[test]
 fn a_selective_scan_transfers_a_twentieth_of_the_data() {
     let rows = "CREATE TABLE lineitem AS SELECT (1 + g % 50)::numeric(15, 2) AS quantity, (g * 1.01)::numeric(15, 2) AS price,

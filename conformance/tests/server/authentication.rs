@@ -96,7 +96,8 @@ fn passwords_are_verified() {
     assert!(log.contains("password authentication failed") && !log.contains("secret"), "{log}");
 }
 
-/// libpq authenticates with the normalized password (SASLprep), and so must the client for foreign servers.
+/// Checks that non-ASCII passwords are normalized with SASLprep. libpq authenticates with the normalized password, and
+/// so must the client for foreign servers.
 #[test]
 fn passwords_beyond_ascii_are_normalized() {
     let server = start("saslprep", RULES, &[]);
@@ -290,12 +291,13 @@ fn system_user_names_the_method_and_the_login() {
     assert_eq!(shown.as_deref(), Ok("SET\nscram-sha-256:alice"));
 }
 
-/// With a longer record, libpq 15 would poll its socket while the rest of the record is already in OpenSSL's buffer.
+/// Checks that each TLS record fits into one read by libpq. With a longer record, libpq 15 would poll its socket while
+/// the rest of the record is already in OpenSSL's buffer.
 #[test]
 fn tls_records_fit_into_one_read_of_libpq() {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
-    /// TLS 1.3 adds the content type and the authentication tag to each record.
+    /// The bytes that TLS 1.3 adds to each record, for the content type and the authentication tag.
     const OVERHEAD_BYTES: usize = 17;
     let dir = Server::start(&scratch_dir("tls-records").join("data")).kill();
     make_certificate(&dir);

@@ -1,5 +1,6 @@
-//! The cancel sweep: runs every kind of plan node endlessly under every kind of consumer, and checks that a timeout, a
-//! cancel and a terminate request each stop it. Also covers statements that never finish analysis, planning or EXPLAIN.
+//! Runs every kind of plan node endlessly under every kind of statement that consumes rows, and checks that a timeout,
+//! a cancel and a terminate request each stop it. Also covers statements that never finish analysis, planning or
+//! EXPLAIN.
 //!
 //! The cases are in `conformance/cancel`. `CANCEL_ONLY` selects the runs whose names contain its value.
 
@@ -46,7 +47,7 @@ fn every_plan_node_can_be_stopped_under_every_consumer() {
     sweep(Duration::from_millis(150), |_, _| true);
 }
 
-/// Runs each case once, rotating through the consumers and the stop methods.
+/// Runs each case once, rotating through the statements that consume its rows and the ways to stop it.
 #[test]
 fn every_case_can_be_stopped_under_one_consumer() {
     sweep(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
@@ -68,7 +69,8 @@ fn every_kind_of_node_has_a_case() {
     assert!(missing.is_empty(), "conformance/cancel/endless.txt needs a case for {missing:?}");
 }
 
-/// Planning would never finish if a rewrite doubled an expression at every level of these chains.
+/// Checks that long chains of subqueries can be planned. Planning would never finish if a rewrite doubled an expression
+/// at every level of these chains.
 #[test]
 fn chains_of_subqueries_are_planned() {
     let (mut subject, mut faults) = (CancelServer::start("chains"), Vec::new());
@@ -83,7 +85,7 @@ fn chains_of_subqueries_are_planned() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
-/// Runs the cases, stopping each statement after `delay`. `is_victim` selects runs by the case's index, the run's index
+/// Runs the cases, stopping each statement after `delay`. `is_chosen` selects runs by the case's index, the run's index
 /// and the case's number of runs.
 fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
     let only = std::env::var("CANCEL_ONLY").unwrap_or_default();

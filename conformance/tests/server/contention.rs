@@ -4,7 +4,8 @@ use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, pgbench, project_path, scratch_dir, unused_port};
 use std::process::Command;
 
-/// Uses more clients than admission control allows to wait for locks on a machine with few cores.
+/// Checks that data stays consistent under heavy row contention. It uses more clients than admission control lets wait
+/// for locks on a machine with few cores.
 #[test]
 fn contended_loads_stay_consistent() {
     let server = Server::start_with(

@@ -50,7 +50,8 @@ fn the_generated_pages_are_current() {
     }
 }
 
-/// Covers the metrics that this server exports, and those that the code emits only in other situations.
+/// Checks that the documentation lists every metric: those that this server exports, and those that the code emits only
+/// in other situations.
 #[test]
 fn every_metric_is_listed() {
     let (port, page) = (unused_ports(2), read("docs/metrics.md"));

@@ -20,7 +20,8 @@ static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
     prefix
 });
 
-/// This is a single test, because each test runs in its own process and would rebuild the packages.
+/// Checks that the packages install and that the installed server works. This is a single test, because each test runs
+/// in a separate process and would rebuild the packages.
 #[test]
 fn the_packages_install_and_serve() {
     the_tarball_has_the_version_licences_man_pages_and_completions();

@@ -140,7 +140,8 @@ fn idle_sessions_evict_their_plans_before_a_statement_fails() {
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
 }
 
-/// Each line is sent as a separate message. A line that must fail ends with the expected SQLSTATE.
+/// The statements of the plan eviction test. Each line is sent as a separate message. A line that must fail ends with
+/// the expected SQLSTATE.
 const STEPS: &str = "
     CREATE SCHEMA s; CREATE TABLE s.t (a int PRIMARY KEY, b text); INSERT INTO s.t VALUES (1, 'one'), (2, 'two')
     CREATE TABLE u AS SELECT 1 AS a; CREATE TABLE s.u AS SELECT 2 AS a; GRANT SELECT ON s.t, u TO plain

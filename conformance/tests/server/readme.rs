@@ -22,9 +22,10 @@ fn commands() -> Vec<String> {
 /// A `make run` process with its own port and data directory. It builds first, if necessary.
 struct MakeRun {
     make: Child,
-    /// The rest of its output. The pipe stays open, because closing it would kill a process that writes to it.
+    /// The rest of the output of `make run`. The pipe stays open, because closing it would kill a process that writes
+    /// to it.
     _output: BufReader<ChildStdout>,
-    /// The psql command line that it printed.
+    /// The psql command line that `make run` printed.
     psql: String,
 }
 

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::path::Path;
 use std::process::Command;
 
-/// The pages are filled sparsely, so that a few rows produce many pages.
+/// SQL that creates the test tables. Their pages are filled sparsely, so that a few rows produce many pages.
 const SCHEMA: &str = "
     CREATE EXTENSION vector;
     CREATE EXTENSION amcheck;

@@ -14,16 +14,16 @@ use std::time::Instant;
 /// The memory that the server may use in addition to `shared_buffers`, for six nodes' page caches and log indexes,
 /// plans and sessions.
 const EXTRA_MEMORY_BYTES: u64 = 256 << 20;
-/// Every log record is stored once per node, and every page once per zone.
+/// The number of copies of each log record: one per storage node.
 const COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
 /// The number of samples taken during the run.
 const SAMPLES: u64 = 12;
-/// The directory size is taken as the minimum of this many consecutive samples.
+/// The number of consecutive samples whose minimum is taken as the directory size.
 const SAMPLES_PER_SIZE: usize = 3;
 const CLIENTS: u64 = 8;
-/// The number of transactions between two samples when no duration is given. A page store reaches its final size once
-/// it has replaced the images of all accounts in one superblock commit, after about 80,000 transactions. That must
+/// The number of transactions between two samples when no duration is given. A node's page store reaches its final size
+/// only once it has rewritten all pages of the accounts table at once, which takes about 80,000 transactions. That must
 /// happen well within the first half of the run.
 const TRANSACTIONS_PER_SAMPLE: u64 = 16_000;
 
@@ -34,7 +34,7 @@ struct SoakConfig {
     scale: &'static str,
     shared_buffers_bytes: u64,
     settings: &'static [&'static str],
-    /// `redoubt.log_size`.
+    /// The value of `redoubt.log_size`, in bytes.
     log_bytes: u64,
 }
 

@@ -4,7 +4,7 @@
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-/// `$rows` is a placeholder for the number of rows, which are 2 kB each.
+/// SQL that creates the test objects. `$rows` is a placeholder for the number of rows, which are 2 kB each.
 const SCHEMA: &str = "
     CREATE VIEW v AS SELECT g, repeat('x', 2000) || g AS w FROM generate_series(1, $rows) g;
     CREATE TABLE t (g int, w text);

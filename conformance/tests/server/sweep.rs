@@ -16,13 +16,13 @@ use std::path::Path;
 use std::time::Duration;
 use test_server::{RunStats, SETTINGS, SweepServer};
 
-/// The numbers of parts in a large argument: n, 10 n (about 2 MB) and 40 n.
+/// The three sizes of a large argument, as numbers of parts: small, medium (about 2 MB) and large.
 const SIZES: [u32; 3] = [10_000, 100_000, 400_000];
 /// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
 /// cancel even if its first phase does not.
 const CANCEL_DELAYS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
-/// A statement whose memory grows by this much at 10 n is also run at 40 n. At that size it fails if it allocates eight
-/// times the size of its arguments without a memory check.
+/// The memory growth at the medium argument size above which a statement is also run at the large size. There it fails
+/// if it allocates eight times the size of its arguments without a memory check.
 const LARGE_GROWTH_KB: u64 = 14 << 10;
 
 #[test]
@@ -75,7 +75,7 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     assert!(faults.is_empty(), "{} functions fail: {faults:?}", faults.len());
 }
 
-/// Runs a statement at each size that applies, and returns the longest run at 10 n.
+/// Runs a statement at each argument size that applies, and returns the longest run at the medium size.
 fn run_at_all_sizes(subject: &mut SweepServer, statement: &str) -> Result<RunStats, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
     let mut longest = run(SIZES[1], CANCEL_DELAYS[0])?;

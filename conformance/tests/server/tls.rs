@@ -108,7 +108,8 @@ fn go_reads_to_a_clean_end_with_every_cipher() {
     run_client(&server, "go/tls_records.go");
 }
 
-/// This works only with Redoubt's record layer, because rustls allows only 32 consecutive key updates.
+/// Checks that a Java client can request hundreds of TLS key updates in a row. This works only with Redoubt's record
+/// layer, because rustls allows only 32.
 #[test]
 fn java_may_request_hundreds_of_consecutive_key_updates() {
     if !has_tools(&["javac", "apt-get"]) {

@@ -238,7 +238,8 @@ fn sql_that_the_first_release_accepted_but_postgresql_rejects_still_runs() {
     check("SELECT a FROM t UNION SELECT b FROM t ORDER BY 1", "a\nb");
 }
 
-/// During an upgrade under load, the nodes may be replacing control files at the same time.
+/// Checks that marking a format 4 directory as upgraded writes no control file. During an upgrade under load, the nodes
+/// may be replacing control files at the same time.
 #[test]
 fn marking_a_directory_of_format_4_writes_no_control_file() {
     let dir = scratch_dir("marking").join("data");

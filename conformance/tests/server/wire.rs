@@ -369,8 +369,8 @@ fn a_value_of_100_mb_can_be_sent_and_received() {
     assert!(grown < 12 * BYTES as u64, "{grown} bytes");
 }
 
-/// A blocked statement must already have sent its notices. `isolationtester` and users who monitor a long statement
-/// rely on this.
+/// Checks that notices are sent while the statement is still running. A blocked statement must already have sent its
+/// notices. `isolationtester` and users who monitor a long statement rely on this.
 #[test]
 fn notices_arrive_while_the_statement_runs() {
     let server = start("notices", &[]);
@@ -410,8 +410,9 @@ fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str
     last_error(&answer).unwrap_or_else(|| String::from_utf8_lossy(&only_value(&answer)).into_owned())
 }
 
-/// Drivers that use unnamed statements send the same query texts repeatedly. The server reuses its cached work for a
-/// text, but must account for anything that has changed in between.
+/// Checks that a repeated query text sees changes made since its last run. Drivers that use unnamed statements send the
+/// same query texts repeatedly. The server reuses its cached work for a text, but must account for anything that has
+/// changed in between.
 #[test]
 fn a_repeated_query_text_reflects_changes_since_its_last_run() {
     const INT4: u32 = 23;

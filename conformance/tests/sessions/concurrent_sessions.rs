@@ -61,7 +61,8 @@ fn waiting_sessions_can_be_terminated() {
     wait_for_active(&mut operator, 0);
 }
 
-/// Each case is a single function call that would take minutes or hours.
+/// Checks that a statement timeout interrupts long function calls. Each case is a single function call that would take
+/// minutes or hours.
 #[test]
 fn a_timeout_interrupts_long_function_calls() {
     let server = start("long-calls", &[]);
@@ -86,7 +87,8 @@ fn a_timeout_interrupts_long_function_calls() {
     assert_eq!(server.psql(&sql), "a|au");
 }
 
-/// The scan is measured in blocks, not in time: it must stop before its last block.
+/// Checks that a statement timeout interrupts a scan of dead rows. The scan is measured in blocks, not in time: it must
+/// stop before its last block.
 #[test]
 fn a_timeout_interrupts_a_scan_of_dead_rows() {
     let settings = ["-cshared_buffers=1MB", "-credoubt.file_cache_size=0", "-cautovacuum=off"];

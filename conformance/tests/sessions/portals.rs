@@ -160,7 +160,8 @@ fn strict_mode_rejects_ddl_while_an_idle_portal_is_open() {
     );
 }
 
-/// PostgreSQL rejects the DDL or, in the last case, the Execute.
+/// Checks that a bound statement keeps its meaning when DDL runs before its Execute. PostgreSQL instead rejects the DDL
+/// or, in the last case, the Execute.
 #[test]
 fn a_bound_statement_keeps_its_meaning_after_ddl() {
     let cases = [

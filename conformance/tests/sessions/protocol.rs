@@ -147,7 +147,8 @@ fn errors_report_the_routine_names_that_drivers_expect() {
     }
 }
 
-/// asyncpg's `fetchval` fetches one row and never the rest.
+/// Checks that INSERT, UPDATE and DELETE complete even if the client fetches only some of the returned rows. asyncpg's
+/// `fetchval` fetches one row and never the rest.
 #[test]
 fn dml_completes_however_few_rows_are_fetched() {
     let server = start("row-limit", &[]);

@@ -135,7 +135,8 @@ fn replication_connections_reject_invalid_requests() {
     assert_eq!(gist(&sender.read_until_closed()), "08P01");
 }
 
-/// Positions must be unique, because after a restart Debezium skips every row at the last position that it processed.
+/// Checks that each replicated row has a unique position. After a restart, Debezium skips every row at the last
+/// position that it processed.
 #[test]
 fn no_two_rows_have_the_same_position() {
     let server = start("positions", LOGICAL);

@@ -308,7 +308,8 @@ fn ten_million_rows_are_locked_within_the_memory_limit() {
     check_bulk_locks("locks-ten-million", 10_000_000, 16 << 20);
 }
 
-/// Otherwise each EXCEPTION block would leave a lock entry behind, which later blocks would have to scan past.
+/// Checks that subtransactions share their parent's row lock bitmaps. Otherwise each EXCEPTION block would leave a lock
+/// entry behind, which later blocks would have to scan past.
 #[test]
 fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
     let server = start("locks-exceptions", SETTINGS);

@@ -148,7 +148,8 @@ fn predicate_locks_are_promoted_and_the_first_query_fixes_the_transaction_modes(
     assert_eq!(gist(&client.read_until_ready()), "7");
 }
 
-/// Each transaction inserts the number of rows that it counted, so any serial order gives 0, 1, 2 and so on.
+/// Checks that concurrent serializable transactions are equivalent to a serial order. Each transaction inserts the
+/// number of rows that it counted, so any serial order gives 0, 1, 2 and so on.
 #[test]
 fn racing_transactions_fit_a_serial_order() {
     let server = start("ssi-race", &["-cmax_prepared_transactions=4"]);

@@ -93,7 +93,8 @@ fn files_are_rotated_and_a_failed_rotation_is_retried() {
     assert_eq!(Server::log(&server.dir).matches("could not open log file").count(), 1);
 }
 
-/// Simulates a full disk with a file size limit that only a sparse log file reaches.
+/// Checks that a log entry that does not fit on the disk is written in full to stderr. A full disk is simulated with a
+/// file size limit that only a sparse log file reaches.
 #[test]
 fn an_entry_that_does_not_fit_is_written_in_full_to_stderr() {
     const MAX_BYTES: u64 = 1 << 36;

@@ -25,8 +25,8 @@ fn slot_lag_is_reported_in_bytes_and_in_time() {
     wait_until("the lag shows", || server.psql("SELECT flush_lag > '0' FROM pg_stat_replication") == "t");
 }
 
-/// `filled.txt` is the query's output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md`
-/// explains.
+/// Checks that the system view columns that PostgreSQL fills in are filled in here too. `filled.txt` is the query's
+/// output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md` explains.
 #[test]
 fn columns_that_postgresql_fills_are_filled() {
     let server = start("filled-columns", &[LOGICAL, ["-c", "max_prepared_transactions=1"]].concat());

@@ -195,7 +195,8 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
     assert!(dump(&server).contains("1\t1 second\tVACUUM t\tlocalhost"));
 }
 
-/// The `cron` tables are set up as a restore to a much earlier point in time would leave them.
+/// Checks that a new writer skips scheduled job runs that are long overdue. The `cron` tables are set up as a restore
+/// to a much earlier point in time would leave them.
 #[test]
 fn a_new_writer_skips_scheduled_runs_that_are_long_overdue() {
     let server = start("cron-past", &[]);

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 const SESSIONS: u64 = 4;
 const STATEMENTS_PER_SESSION: u64 = 400;
 
-/// `#` and `@` are each replaced with one of three numbers.
+/// Templates of the random statements. `#` and `@` are each replaced with one of three numbers.
 const STATEMENTS: &[&str] = &[
     "CREATE TABLE t# (id serial PRIMARY KEY, a int)",
     "CREATE TABLE t# (id int PRIMARY KEY DEFAULT 1, a int REFERENCES t@ INITIALLY DEFERRED)",

@@ -86,7 +86,8 @@ fn bloom_indexes_match_a_scan_as_their_parameters_change() {
     assert!(!plan.contains("Rows Removed"), "the signatures rule out every row: {plan}");
 }
 
-/// The search parameters are large enough for the results to be exact.
+/// Checks that vector indexes return the same rows as a table scan, for each vector type. The search parameters are
+/// large enough for the results to be exact.
 #[test]
 fn vector_indexes_match_a_scan_for_each_type() {
     let mut setup = "CREATE EXTENSION vector; ALTER ROLE postgres SET hnsw.ef_search = 1000;
@@ -160,7 +161,8 @@ fn untyped_arguments_resolve_to_vector() {
     assert!(refused.as_ref().is_err_and(|error| error.contains("not unique")), "{refused:?}");
 }
 
-/// PostgreSQL trusts such operator classes, so it cannot serve as the reference here.
+/// Checks that an index is not used for an operator that its access method does not implement. PostgreSQL trusts such
+/// operator classes, so it cannot serve as the reference here.
 #[test]
 fn an_index_is_not_used_for_an_operator_that_it_does_not_implement() {
     let server = Server::start(&scratch_dir("users-classes").join("data"));

@@ -39,7 +39,7 @@ pub(super) fn dump(server: &Server) -> String {
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
-/// Each statement is written as `pg_dump` prints it, except for white space.
+/// Statements that create test objects. Each is written as `pg_dump` prints it, except for white space.
 const OBJECTS: &[&str] = &[
     "CREATE EXTENSION IF NOT EXISTS file_fdw WITH SCHEMA public",
     "CREATE TYPE public.pair AS ( a integer, b text )",
@@ -108,7 +108,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
     }
 }
 
-/// PostgreSQL with OpenSSL 3 lacks Blowfish, so no script covers it. This is the cipher's all-zeros test vector.
+/// Checks Blowfish against its all-zeros test vector. PostgreSQL with OpenSSL 3 lacks Blowfish, so no script covers it.
 #[test]
 fn blowfish_matches_its_test_vector() {
     let server = Server::start(&scratch_dir("extensions-blowfish").join("data"));
@@ -232,7 +232,8 @@ fn statements_inside_routines_are_counted_separately() {
     assert_eq!(server.psql(nested), expected.join("\n"));
 }
 
-/// PostgreSQL's index gets both cases wrong: it compares distances as `float8`, and loses NaN.
+/// Checks that ordering by distance through an index gives the same order as a sort. PostgreSQL's index gets both cases
+/// wrong: it compares distances as `float8`, and loses NaN.
 #[test]
 fn index_ordering_by_distance_matches_a_sort() {
     let server = Server::start(&scratch_dir("extensions-distance").join("data"));

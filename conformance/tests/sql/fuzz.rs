@@ -151,7 +151,7 @@ fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
     .concat()
 }
 
-/// Statements are parsed, analyzed and planned, but never run.
+/// Fuzzes SQL statements. They are parsed, analyzed and planned, but never run.
 #[test]
 fn sql() {
     Fuzzer::run("fuzz-sql", |fuzzer| {
@@ -161,7 +161,7 @@ fn sql() {
     });
 }
 
-/// Function bodies are compiled, but never run.
+/// Fuzzes PL/pgSQL function bodies. They are compiled, but never run.
 #[test]
 fn plpgsql() {
     let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
@@ -215,7 +215,7 @@ fn copy() {
     });
 }
 
-/// A malformed message is allowed to end its connection.
+/// Fuzzes wire protocol messages. A malformed message is allowed to end its connection.
 #[test]
 fn wire() {
     let sample =

@@ -92,7 +92,8 @@ fn citext_jsonb_and_ranges_use_the_database_collation() {
     server.assert_integrity();
 }
 
-/// The first field of each type uses the database's collation, and the second uses code point order.
+/// Checks that the fields of composite keys and range bounds keep their collations. The first field of each type uses
+/// the database's collation, and the second uses code point order.
 #[test]
 fn fields_of_keys_and_range_bounds_keep_their_own_collations() {
     let server = Server::start(&scratch_dir("glibc-fields").join("data"));

@@ -429,7 +429,8 @@ fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
     assert_eq!(session.rows(r"SELECT count(*) FROM pg_class WHERE relname LIKE 'fold\'"), ["0"]);
 }
 
-/// Release 0.5.0 treated these as custom settings, and so accepted any value.
+/// Checks that invalid values of `pg_hint_plan` settings fall back to the defaults. Release 0.5.0 treated these as
+/// custom settings, and so accepted any value.
 #[test]
 fn invalid_settings_fall_back_to_the_defaults() {
     let mut session = Session::without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);

@@ -5,7 +5,8 @@ use redoubt_conformance::{PsqlSession, Server, scratch_dir};
 const WRITERS: usize = 3;
 const ROUNDS: usize = 25;
 
-/// The procedure `agree` runs a query by index and by table scan under one snapshot, and fails if the results differ.
+/// SQL that creates the test objects. The procedure `agree` runs a query by index and by table scan under one snapshot,
+/// and fails if the results differ.
 const SETUP: &str = "
     CREATE TABLE t (id serial, writer int, tags int[]);
     CREATE INDEX t_gin ON t USING gin (tags);

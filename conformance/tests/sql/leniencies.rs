@@ -181,7 +181,8 @@ fn return_query_uses_only_the_last_statement_if_an_earlier_one_has_the_wrong_typ
     assert_eq!(server.psql(whole_rows), "(3,4)");
 }
 
-/// `scripts/strict.out` has PostgreSQL's errors for the same statements.
+/// Checks that the statements that strict mode rejects are accepted by default. `scripts/strict.out` has PostgreSQL's
+/// errors for the same statements.
 #[test]
 fn statements_that_strict_mode_rejects_are_accepted_by_default() {
     let server = Server::start(&scratch_dir("leniency").join("data"));

@@ -55,7 +55,8 @@ fn a_view_definition_avoids_an_unqualified_name_that_would_mean_another_column()
     }
 }
 
-/// The views contain the same query trees that releases up to 0.5.0 stored for these queries.
+/// Checks that, outside strict mode, a join's input column is accepted in place of the column that USING merges from
+/// it. The views contain the same query trees that releases up to 0.5.0 stored for these queries.
 #[test]
 fn a_join_input_column_matches_its_merged_column_except_in_strict_mode() {
     for server in servers("merged-sides") {

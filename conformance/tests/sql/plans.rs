@@ -8,7 +8,8 @@ use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 
 const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
-/// A setting whose effect is not visible in plans, because EXPLAIN does not show when a value is read.
+/// The name of the setting that defers reading column values. Its effect is not visible in plans, because EXPLAIN does
+/// not show when a value is read.
 const LATE_VALUES: &str = "redoubt.enable_late_values";
 
 #[test]
@@ -114,7 +115,8 @@ fn a_query_samples_only_a_part_of_a_large_catalog() {
     assert!((5000..7000).contains(&plans[0]["Plan"]["Plan Rows"].as_u64().unwrap()), "{output}");
 }
 
-/// PostgreSQL keeps running such a plan without checking the privilege.
+/// Checks that a cached plan still requires the EXECUTE privilege on a function that was inlined. PostgreSQL keeps
+/// running such a plan without checking the privilege.
 #[test]
 fn a_cached_plan_checks_the_privilege_to_call_an_inlined_function() {
     let server = Server::start(&scratch_dir("plans").join("data"));
@@ -129,7 +131,8 @@ fn a_cached_plan_checks_the_privilege_to_call_an_inlined_function() {
     assert_eq!(Vec::from_iter(output.lines()), ["t", "f"]);
 }
 
-/// PostgreSQL 15 treats the dropped column as NULL, and evaluates the division while planning.
+/// Checks that constant folding gives the same results as in earlier releases. PostgreSQL 15 treats the dropped column
+/// as NULL, and evaluates the division while planning.
 #[test]
 fn constant_folding_keeps_the_results_of_earlier_releases() {
     let server = Server::start(&scratch_dir("plans").join("data"));
@@ -140,7 +143,8 @@ fn constant_folding_keeps_the_results_of_earlier_releases() {
     assert_eq!(output.trim(), "t");
 }
 
-/// PostgreSQL divides by zero in both statements, and calls `counted` for each row.
+/// Checks that values are computed no sooner and no more often than in earlier releases. PostgreSQL divides by zero in
+/// both statements, and calls `counted` for each row.
 #[test]
 fn values_are_computed_no_sooner_and_no_more_often_than_in_earlier_releases() {
     let server = Server::start(&scratch_dir("plans").join("data"));

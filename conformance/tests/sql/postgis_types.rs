@@ -77,7 +77,8 @@ fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
     }
 }
 
-/// PostGIS also treats the crossing as an interior point, unless the line has a vertex there.
+/// Checks that a line's end point is on its boundary even where the line passes through that point again. PostGIS also
+/// treats the crossing as an interior point, unless the line has a vertex there.
 #[test]
 fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
     let server = start();
@@ -90,7 +91,8 @@ fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
     }
 }
 
-/// Such polygons are invalid, but common. The expected results come from PostGIS.
+/// Checks that a zero-width spike of a polygon counts as boundary. Such polygons are invalid, but common. The expected
+/// results come from PostGIS.
 #[test]
 fn a_spike_of_a_polygon_is_boundary() {
     let server = start();
@@ -105,7 +107,8 @@ fn a_spike_of_a_polygon_is_boundary() {
     }
 }
 
-/// PostGIS rounds the crossing point, and then misses the overlap.
+/// Checks that two lines are found to overlap even if one of them crosses itself. PostGIS rounds the crossing point,
+/// and then misses the overlap.
 #[test]
 fn lines_overlap_also_where_one_crosses_itself() {
     let server = start();
@@ -132,7 +135,8 @@ fn points_along_a_line_or_a_curve_are_triangulated() {
     assert_eq!(server.psql(&format!("SELECT ST_NPoints(ST_DelaunayTriangles({line}))")).trim(), "0");
 }
 
-/// Stored B-trees, hash indexes and hash partitions depend on this order and these hashes.
+/// Checks that the sort order and the hashes of PostGIS values do not change. Stored B-trees, hash indexes and hash
+/// partitions depend on them.
 #[test]
 fn values_keep_their_order_and_their_hashes() {
     let server = start();

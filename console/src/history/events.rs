@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// How many events of each kind stay in memory.
 const RECENT_PER_KIND: usize = 32;
 const PAGES_PER_KIND: u64 = 8;
-/// The slot that stores the [`LastWriter`]. The rings use the slots after it.
+/// The history page that stores the [`LastWriter`]. The rings of event pages come after it.
 const WRITER_SLOT: u64 = 0;
 /// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
 /// event.
@@ -28,15 +28,15 @@ const MAX_TEXT_BYTES: usize = 400;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
-    /// The writer changes.
+    /// The event is a change of the writer.
     Failover,
-    /// An instance starts or stops.
+    /// The event is the start or stop of an instance.
     Restart,
-    /// Storage nodes fail and return, and segments are replaced.
+    /// The event is the failure or return of a storage node, or the replacement of a segment.
     Repair,
-    /// Base backups, snapshots, restore tests and archiving failures.
+    /// The event concerns a base backup, a snapshot, a restore test or an archiving failure.
     Backup,
-    /// Writes are slowed down or stopped.
+    /// The event is a slowdown or stop of writes.
     Throttling,
 }
 
@@ -101,7 +101,8 @@ pub struct EventLog {
     pages: Box<dyn HistoryPages>,
 }
 
-/// One page of an event ring. Pages are ordered by a sequence number, not by time, because the clock may be set back.
+/// One page in the ring of pages that stores the events of one kind. Pages are ordered by a sequence number, not by
+/// time, because the clock may be set back.
 #[derive(Default, Serialize, Deserialize)]
 struct EventPage {
     number: u64,
@@ -187,7 +188,7 @@ impl RecentEventsInner {
 }
 
 impl Event {
-    /// Whether this is the same event, in the same or a later version.
+    /// Whether `self` is the same event as `other`, with at least as many occurrences.
     fn covers(&self, other: &Event) -> bool {
         self.id == other.id && self.count >= other.count
     }
@@ -278,7 +279,7 @@ impl EventLog {
         events.into_iter().for_each(|event| recent.add(event));
     }
 
-    /// Reads the pages of one kind's ring, oldest first. Skips pages that cannot be parsed.
+    /// Reads the ring of pages that stores the events of one kind, oldest first. Skips pages that cannot be parsed.
     fn read_ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
         let mut pages = Vec::new();
         for number in 0..PAGES_PER_KIND {
@@ -288,7 +289,7 @@ impl EventLog {
         Ok(pages)
     }
 
-    /// Appends events to the ring's newest page. When that page is full, a new page replaces the oldest.
+    /// Appends events to the newest stored page of their kind. When that page is full, a new page replaces the oldest.
     fn append(&self, kind: EventKind, events: &[&Event]) -> PgResult<()> {
         let mut ring = self.read_ring(kind)?;
         let is_saved =

@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The possible widths of a chart's bars, in seconds. Each is a multiple of every tier interval that is not longer than
-/// it.
+/// The possible widths of a chart's bars, in seconds. Each is a multiple of every shorter interval at which summaries
+/// are stored, so that no summary is split between bars.
 const BAR_WIDTHS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
 const MAX_LAYERS: usize = 9;
@@ -193,7 +193,7 @@ impl History {
     }
 }
 
-/// Whether all samples counted in a saved interval are among `seconds`.
+/// Whether a saved interval summary is made only of samples that are still in `seconds`.
 fn contains_only_samples(step: &IntervalSummary, seconds: &[Arc<SecondSample>]) -> bool {
     step.summary.measures.keys().all(|instance| {
         let own = seconds.iter().filter(|second| second.source.0 == *instance);

@@ -10,14 +10,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// The capacity of a slot.
+/// The capacity of one page of the stored history.
 pub const PAGE_BYTES: usize = 8000;
-/// The total number of slots.
+/// The total number of pages in the stored history.
 pub const SLOTS: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOTS;
 
 pub(super) const WEEK_S: u64 = 7 * 86_400;
-/// The tiers, finest resolution first. Each has two more slots than its retention needs, for the partial intervals at
-/// both ends.
+/// The resolutions at which summaries are stored, finest first. Each has two more pages than its retention needs, for
+/// the partial intervals at both ends.
 pub(super) const TIERS: [Tier; 4] = [
     Tier { interval_s: 10, retention_s: 3600, first_slot: 0 },
     Tier { interval_s: 60, retention_s: 86_400, first_slot: 362 },
@@ -25,7 +25,7 @@ pub(super) const TIERS: [Tier; 4] = [
     Tier { interval_s: 3600, retention_s: WEEK_S, first_slot: 2814 },
 ];
 const FIRST_TEXT_SLOT: u64 = 2984;
-/// The number of slots for statement texts. Plan texts have the same number again.
+/// The number of history pages for statement texts. The same number is used for plan texts.
 const TEXT_SLOTS: u64 = 500;
 
 /// Durable storage for the history: numbered slots of one page each.
@@ -36,14 +36,14 @@ pub trait HistoryPages: Send + Sync {
     fn write(&self, slot: u64, content: &[u8]) -> PgResult<()>;
 }
 
-/// A ring of summaries that each cover an interval of the same length.
+/// One resolution of the stored history: a ring of summaries that each cover an interval of the same length.
 pub(super) struct Tier {
     pub interval_s: u64,
     pub retention_s: u64,
     first_slot: u64,
 }
 
-/// The summary of one interval of a tier.
+/// The stored summary of one time interval.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct IntervalSummary {
     pub from_s: u64,
@@ -52,7 +52,7 @@ pub(super) struct IntervalSummary {
     pub summary: Summary,
 }
 
-/// A stored text, as (key, time until which a summary refers to it, text).
+/// A stored SQL or plan text, as its key, the time until which a summary refers to it, and the text.
 type SavedText = (TextKey, u64, String);
 /// The text pages that one request has read so far, by slot. A search may look up thousands of texts.
 pub(super) type TextPageCache = BTreeMap<u64, Vec<SavedText>>;
@@ -141,8 +141,8 @@ impl History {
         Ok(serde_json::from_slice(&self.pages.read(text_slot(key))?).unwrap_or_default())
     }
 
-    /// Saves a text. If its page is full, the texts that expire first are evicted. A text that alone exceeds a page is
-    /// truncated.
+    /// Saves a SQL or plan text. If its page is full, the texts that expire first are evicted. A text that alone
+    /// exceeds a page is truncated.
     fn save_text(&self, key: TextKey, until_s: u64, text: &str, now_s: u64) -> PgResult<()> {
         let mut texts = self.read_text_page(key)?;
         if texts.iter().any(|saved| saved.0 == key && saved.1 >= until_s) {

@@ -26,7 +26,7 @@ pub(crate) enum Dimension {
     Instance,
 }
 
-/// The metrics that an instance measures each second. Gauges are summed like counters, and divided by `Seconds` for
+/// The metrics that an instance measures each second. Gauges are summed like counters, and divided by `SampleCount` for
 /// display. The order of the variants is part of the storage format.
 #[derive(Clone, Copy)]
 pub enum Measure {
@@ -99,7 +99,7 @@ pub struct StatementStats {
     /// The hash of the statement's most recently seen plan.
     #[serde(rename = "p", skip_serializing_if = "Option::is_none")]
     pub plan: Option<u32>,
-    /// Samples by wait event.
+    /// The number of activity samples of the statement, by wait event.
     #[serde(rename = "w", skip_serializing_if = "BTreeMap::is_empty")]
     pub waits: BTreeMap<String, u64>,
 }
@@ -108,14 +108,14 @@ pub struct StatementStats {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
-    /// The heaviest statements.
+    /// The statements that caused the most load.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub statements: BTreeMap<StatementKey, StatementStats>,
     /// Sample counts for the dimensions other than the statement, keyed by dimension, role and value. Trimmed entries
     /// are counted under role 0.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub(super) load: BTreeMap<(Dimension, u32, String), u64>,
-    /// For each instance, the sums of its metrics in the order of [`Measure`].
+    /// For each instance, the sums of its metrics in the order of [`Metric`].
     pub(super) measures: BTreeMap<String, Vec<u64>>,
     /// A histogram of statement latencies: count by bucket, in microseconds. It covers all instances, because one
     /// histogram per instance would not fit in a page.
@@ -183,7 +183,7 @@ impl Summary {
         })
     }
 
-    /// Keeps the heaviest statements and dimension values, and merges the rest into a remainder entry.
+    /// Keeps the statements and dimension values with the most load, and merges the rest into a remainder entry.
     pub fn trim(&mut self) {
         self.trim_to(MAX_ROWS);
     }

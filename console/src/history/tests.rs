@@ -35,8 +35,8 @@ fn open(memory: &Arc<Mutex<MemoryPages>>) -> History {
     )
 }
 
-/// Builds a sample in which two sessions run the heavy statement, and `others` more sessions each have their own role,
-/// names and statement.
+/// Builds a sample in which two sessions run the busiest statement, and `others` more sessions each have their own
+/// role, names and statement.
 fn sample(instance: &str, at_s: u64, others: u32) -> SecondSample {
     let (mut summary, mut texts) = (Summary::default(), vec![((HEAVY, None), "heavy".to_string())]);
     summary.add_measure(instance, Measure::Seconds, 1);

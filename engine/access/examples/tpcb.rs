@@ -73,7 +73,7 @@ impl Table {
         Ok(())
     }
 
-    /// SELECT balance WHERE id = ...
+    /// Returns the balance of the row with this ID, like `SELECT balance ... WHERE id = ...`.
     fn select(&self, txn: &Txn, id: i32, scratch: &mut Scratch) -> PgResult<i32> {
         self.lock(txn, LockMode::AccessShare)?;
         let snapshot = txn.statement_snapshot()?;
@@ -89,7 +89,7 @@ impl Table {
         panic!("row {id} is there");
     }
 
-    /// UPDATE SET balance = balance + delta WHERE id = ...
+    /// Adds `delta` to the balance of the row with this ID, like `UPDATE ... SET balance = balance + delta`.
     fn update(&self, txn: &Txn, id: i32, delta: i32, scratch: &mut Scratch) -> PgResult<()> {
         self.lock(txn, LockMode::RowExclusive)?;
         let snapshot = txn.statement_snapshot()?;

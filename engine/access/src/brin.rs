@@ -34,14 +34,15 @@ pub struct BrinSummaries {
     layout: Arc<BrinLayout>,
     /// The scan of the B-tree, or `None` once it is exhausted.
     scan: Option<BTreeScan>,
-    /// The ranges and summaries for the most recently requested block, plus the next entry. There can be several,
-    /// because ranges overlap after `pages_per_range` has been altered.
+    /// The block ranges that contain the most recently requested block, followed by the next range in the index, each
+    /// with its summary. Several ranges can contain one block, because ranges overlap after `pages_per_range` has been
+    /// altered.
     current: Vec<(Range<BlockNo>, Vec<u8>)>,
 }
 
 impl BrinSummaries {
-    /// Whether the index covers a row in `block` whose own summary is `row`, so that searches find it. Blocks must be
-    /// passed in ascending order.
+    /// Whether a summary in the index covers a row in `block`, so that searches find the row. `row` is the summary of
+    /// that row alone. Blocks must be passed in ascending order.
     ///
     /// # Errors
     /// Same as [`Brin::add`].
@@ -96,8 +97,8 @@ impl Brin {
         self.replace(&entries, &encode_key(&blocks, version, row, is_provisional), &wider)
     }
 
-    /// Discards the summary of a range, so that every search reads the range until [`Brin::set_summary`] is called. The
-    /// caller must prevent concurrent calls of either function.
+    /// Discards the summary of a block range, so that every search reads the range until [`Brin::set_summary`] is
+    /// called. The caller must prevent concurrent calls of this function or `set_summary`.
     ///
     /// # Errors
     /// Same as [`Brin::add`].
@@ -155,7 +156,8 @@ impl Brin {
         Ok(())
     }
 
-    /// Returns the entries of a range, and a version number higher than any of theirs.
+    /// Returns the index entries of a block range, and the version number to use for its next entry, which is higher
+    /// than that of any existing one.
     fn entries(&self, blocks: &Range<BlockNo>) -> PgResult<(Vec<Entry>, u32)> {
         let prefix = [blocks.start, blocks.end].map(u32::to_be_bytes);
         let mut scan = BTreeScan::new(self.tree.clone(), KeyRange::prefix(prefix.as_flattened()));

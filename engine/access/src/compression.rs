@@ -17,7 +17,7 @@ use std::borrow::Cow;
 
 const TAG: u8 = 0x51;
 const HEADER_BYTES: usize = 6;
-/// The highest compression ratio that either method can reach.
+/// The highest compression ratio that pglz or LZ4 can reach.
 const MAX_RATIO: usize = 255;
 
 /// Compresses a value with `method`, an `attcompression` letter. Returns `None` unless that saves at least a quarter.
@@ -125,7 +125,8 @@ pub fn pglz_compress(input: &[u8]) -> Option<Vec<u8>> {
 /// Decompresses up to `len` bytes of pglz data. With `whole`, the entire input must yield exactly `len` bytes. Returns
 /// `None` if the data is corrupt.
 pub fn pglz_decompress(input: &[u8], len: usize, whole: bool) -> Option<Vec<u8>> {
-    /// A short back-reference always copies this many bytes, regardless of its length, which avoids a `memmove` call.
+    /// The number of bytes copied for a short back-reference, regardless of its actual length. A copy of fixed size
+    /// avoids a `memmove` call.
     const FIXED_COPY_BYTES: usize = 16;
     let most = len.min(input.len() * MAX_RATIO);
     let (mut out, mut at) = (vec![0; most + FIXED_COPY_BYTES], 0);

@@ -277,9 +277,9 @@ impl Engine {
         freed
     }
 
-    /// A cheaper [`Engine::sweep_storage`], for use after a transaction that created or dropped a relation. It stops
-    /// after several transactions whose outcome is not final yet, so that an old snapshot does not make every such
-    /// commit more expensive.
+    /// Like [`Engine::sweep_storage`], but cheaper, for use after a transaction that created or dropped a relation. It
+    /// examines the oldest creations and drops first, and stops after several whose outcome is not final yet. Otherwise
+    /// a long-lived snapshot would make every such commit more expensive.
     ///
     /// # Errors
     /// Returns any error from the volume.

@@ -58,8 +58,8 @@ impl FreeBlocks {
 }
 
 impl FreeListState {
-    /// Lists a block that is outside the tree and that no search can still reach. Does nothing if it is already listed
-    /// or allocated.
+    /// Adds a block to the free list. The block must be outside the tree and unreachable by any search. Does nothing if
+    /// it is already listed or allocated.
     pub(crate) fn add_reusable(&mut self, block: BlockNo) {
         if !self.allocated.contains(&block) {
             self.available.insert(block);

@@ -7,7 +7,8 @@ pub use search::{GinSearch, gin_ranges};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, GinClass};
 
-/// Longer keys are truncated to this length. The recheck distinguishes keys with the same prefix.
+/// The maximum length of a stored GIN key. Longer keys are truncated, and rechecking the row distinguishes keys with
+/// the same prefix.
 const MAX_KEY_BYTES: usize = 256;
 /// The terminator of an encoded key. Within the key, each zero byte is escaped by a following 0xFF.
 const KEY_END: [u8; 2] = [0, 0];

@@ -64,8 +64,8 @@ use visibility_map::VisibilityMap;
 /// The maximum size of a row version, including its header. PostgreSQL's limit is 8160.
 pub const MAX_TUPLE_BYTES: usize = redoubt_page::MAX_ITEM_BYTES - page::SPECIAL_BYTES;
 
-/// The number of insertion targets. Each connection prefers the page that it used last, so that connections do not all
-/// contend for one page.
+/// The number of target blocks for insertion that a table tracks. Each connection prefers the block that it used last,
+/// so that connections do not all contend for one page.
 const INSERT_TARGET_COUNT: usize = 16;
 const NO_TARGET: u32 = u32::MAX;
 
@@ -79,16 +79,18 @@ pub struct Heap {
     free_space: FreeSpaceMap,
     /// The overflow fork, which stores out-of-line TOAST values, once the table has one.
     overflow: Mutex<Option<Arc<Heap>>>,
-    /// Whether this heap is itself an overflow fork.
+    /// Whether this heap is the overflow fork of a table, which stores out-of-line TOAST values.
     is_overflow: bool,
     is_temporary: AtomicBool,
     pub(crate) is_freed: AtomicBool,
     targets: [AtomicU32; INSERT_TARGET_COUNT],
     /// The number of blocks that storage nodes have filtered for scans.
     filtered_blocks: AtomicU32,
-    /// For an overflow fork: the read-ahead state, which records the blocks last prefetched.
+    /// The read-ahead state for TOAST chunks, which records the blocks last prefetched. Used only if this heap is an
+    /// overflow fork.
     chunk_read_ahead: Mutex<read_ahead::ChunkReadAhead>,
-    /// The counter returned by [`Heap::take_pruned_count`].
+    /// The number of dead row versions that updates have pruned completely since [`Heap::take_pruned_count`] was last
+    /// called.
     pruned_count: AtomicU32,
 }
 
@@ -136,8 +138,9 @@ impl Heap {
         self.is_temporary.load(Ordering::Relaxed)
     }
 
-    /// Returns the transaction ID to use for a change to this heap. A TOAST value changes only together with its row,
-    /// so the row's heap decides whether the commit must wait.
+    /// Returns the transaction ID to use for a change to this heap. Unless the heap is temporary or an overflow fork,
+    /// also makes the commit wait for durability. An overflow fork is exempt because a TOAST value changes only
+    /// together with its row, and the change to the row makes the commit wait if necessary.
     #[inline]
     fn xid_for_write(&self, txn: &Txn) -> PgResult<Xid> {
         if self.is_temporary() || self.is_overflow { txn.xid_for_temporary_work() } else { txn.xid() }

@@ -8,15 +8,15 @@
 //! | encode a row | [`form_tuple`] from a `TupleDesc` and `Datum`s |
 //! | decode a row | [`TupleRef::new`], then [`deform`] or [`deform_needed`]; system columns from [`TupleRef`] |
 //! | use tables | [`Engine::create_heap`], [`Engine::heap`] → [`Heap`]: `insert`, `multi_insert`, `fetch`, `update`, `delete`, `lock_tuple`, `lock_latest` |
-//! | scan a table | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersions`] |
+//! | scan a table | [`HeapScan::new`], [`HeapScan::next`] in either [`Direction`]; for index builds [`RowVersionScan`] |
 //! | use B-trees | [`Engine::create_btree`], [`Engine::btree`] → [`BTree`]: `insert_row`, `insert_unique`, `find_conflict`; [`BulkBuilder`] |
 //! | use GiST indexes | [`Engine::create_gist`], [`Engine::gist`] → [`Gist`]: `insert`; [`GistSearch`] with [`GistCondition`]s |
 //! | search a B-tree | [`BTreeScan::new`] over a [`KeyRange`] of `redoubt_functions::key` bytes; [`Heap::fetch_from_index`] for each entry's row |
 //! | drop a relation | [`Engine::drop_storage`], then [`Engine::sweep_oldest_storage`] after the transaction, and [`Engine::sweep_storage`] periodically |
 //!
-//! Index entries point to the root of a row's HOT chain. If [`Heap::update`] returns `hot`, the indexes need no change;
-//! otherwise each needs an entry for the new TID. A statement must hold its snapshot for as long as it uses TIDs that
-//! it found with it.
+//! Index entries point to the root of a row's HOT chain. If [`Heap::update`] returns `is_hot`, the indexes need no
+//! change; otherwise each needs an entry for the new TID. A statement must hold its snapshot for as long as it uses
+//! TIDs that it found with it.
 //!
 //! Transactions, snapshots and locks are implemented in `redoubt_txn`, whose `Txn` and `Snapshot` this crate takes as
 //! arguments.

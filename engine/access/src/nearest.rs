@@ -15,13 +15,15 @@ use redoubt_functions::{Datum, interrupts};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The TID of entries that belong to no row, which vacuum therefore never removes.
+/// The TID stored in index entries that belong to no row. It matches no row, so vacuum never removes these entries.
 const DUMMY_TID: Tid = Tid { block: u32::MAX, slot: 0 };
 /// A vector is stored in chunks of this size, four to a page.
 const VECTOR_CHUNK_BYTES: usize = 1960;
-/// The factor by which each round of a search is wider than the previous one.
+/// The factor by which the number of HNSW candidates or IVFFlat lists to examine grows each time that a search is
+/// repeated to find more rows.
 const WIDTH_GROWTH_FACTOR: usize = 4;
-/// The lowest and highest limit on the number of rows that one search round returns.
+/// The lower and upper bound on the row limit of one search round. A nearest-neighbour search runs another round
+/// whenever it needs more rows.
 const ROUND_ROWS: (usize, usize) = (40, 1 << 18);
 
 /// An open HNSW or IVFFlat index.
@@ -35,7 +37,7 @@ pub struct VectorIndex {
     /// Hints for the positions of the vectors in the B-tree.
     hints: Option<LookupHints>,
     buffer: Vec<u8>,
-    /// The nodes that vacuum was removing when this handle last modified the graph.
+    /// The HNSW nodes that vacuum was removing when this handle last modified the graph.
     being_removed: Arc<hnsw::RemovalSet>,
     /// The centres of the IVFFlat lists, cached after the first read.
     centres: Option<Vec<Vec<u8>>>,
@@ -127,7 +129,7 @@ impl VectorIndex {
         vector_chunks(name, bytes).try_for_each(|(key, piece)| self.insert_if_absent(&key, row, piece))
     }
 
-    /// Calls `each` for every vector whose key starts with `prefix`. Skips a vector with a missing chunk, which is
+    /// Calls `visit` for every vector whose key starts with `prefix`. Skips a vector with a missing chunk, which is
     /// being written or vacuumed.
     fn read_vectors(
         &self,
@@ -158,14 +160,15 @@ impl VectorIndex {
 pub struct NearestSearch {
     index: VectorIndex,
     query: Vec<u8>,
-    /// The width of the next round: the number of HNSW candidates or IVFFlat lists.
+    /// The number of HNSW candidates or IVFFlat lists that the next round of the search examines.
     width: usize,
     max_width: usize,
     round: SearchRound,
     is_last_round: bool,
 }
 
-/// The nearest rows found in one round of a search, excluding those no further away than the last row returned.
+/// The nearest rows found by one round of a nearest-neighbour search. Includes only rows that sort after the last row
+/// returned by earlier rounds.
 struct SearchRound {
     last_returned: Option<(Distance, Tid)>,
     limit: usize,
@@ -190,8 +193,8 @@ impl SearchRound {
 }
 
 impl NearestSearch {
-    /// Starts a search. `width` is `hnsw.ef_search` or `ivfflat.probes`, and grows up to `max_width` as more rows are
-    /// requested.
+    /// Starts a search. `search_width` is `hnsw.ef_search` or `ivfflat.probes`, and grows up to `max_search_width` as
+    /// more rows are requested.
     ///
     /// # Errors
     /// `XX000` for a value of the wrong type.

@@ -12,15 +12,15 @@ use redoubt_page::{Page, PageId};
 pub struct RelationPageStats {
     /// The total number of blocks.
     pub blocks: BlockNo,
-    /// Live row versions, or an index's items.
+    /// The count and size of a table's live row versions, or of an index's items.
     pub live: ItemTotals,
-    /// Row versions that were deleted or never committed.
+    /// The count and size of the row versions that were deleted or never committed.
     pub dead: ItemTotals,
     /// The free space, in bytes.
     pub free_bytes: u64,
     /// The number of B-tree entries. Several entries may share one item.
     pub entries: u64,
-    /// Block and level of a B-tree's root.
+    /// The block number and level of a B-tree's root.
     pub root: (BlockNo, u16),
     /// The number of inner nodes.
     pub inner_pages: u64,

@@ -1,7 +1,8 @@
 //! Persists the table counters that autovacuum uses in the volume, so that the next writer starts with them.
 //!
-//! A page's special area is an array of records, each a key and [`FIELDS`] counters, all little-endian `u64`s. Key 0
-//! marks a free record. A record never moves, so a save examines and logs only the records that have changed.
+//! A page's special area is an array of records, each a key and [`COUNTERS_PER_RECORD`] counters, all little-endian
+//! `u64`s. Key 0 marks a free record. A record never moves, so a save examines and logs only the records that have
+//! changed.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +22,12 @@ const FREE: CounterRecord = (0, [0; FIELDS]);
 /// A nonzero key and its counters.
 pub type CounterRecord = (u64, [u64; FIELDS]);
 
-/// An in-memory copy of the counters in the volume, including changes not yet saved. The writer has one instance.
+/// An in-memory copy of the per-table statistics counters that are stored in the volume, including changes not yet
+/// saved. The writer has exactly one.
 #[derive(Default)]
 pub struct SavedCounters {
     records: Vec<CounterRecord>,
-    /// Positions in `records`, by key.
+    /// The index in `records` of the record for each key.
     positions: FxHashMap<u64, usize>,
     free: BTreeSet<usize>,
     unsaved: BTreeSet<usize>,
@@ -91,7 +93,7 @@ impl SavedCounters {
         }
     }
 
-    /// Writes the changed records, and returns the LSN that must be durable for them to be.
+    /// Writes the changed records. Returns an LSN; the records are durable once the log is durable up to it.
     ///
     /// # Errors
     /// Returns any error from the volume. The next save then writes the rest.

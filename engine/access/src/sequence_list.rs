@@ -1,5 +1,5 @@
-//! The page that lists the sequences whose values are logged in advance of their use (decision 16,
-//! `storage/page/FORMAT.md`).
+//! The page that lists the sequences whose values are logged in advance of their use
+//! (`docs/decisions/0016-sequences-are-durable-with-their-transaction.md`, `storage/page/FORMAT.md`).
 
 use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{PRELOGGED_SEQUENCES_NODE, RelKey, RelNode, Space, kinds};
@@ -17,7 +17,8 @@ const KEY: RelKey = RelKey::main(PRELOGGED_SEQUENCES_NODE);
 /// An entry in the list of sequences.
 #[derive(Clone, Copy)]
 pub struct Sequence {
-    /// The sequence's relation file, which may have been dropped since. The number is not reused while it is listed.
+    /// The sequence's relation file number. The sequence may have been dropped since it was listed, but the number is
+    /// not reused while it is in the list.
     pub node: RelNode,
     /// The ID that identifies the sequence in messages.
     pub table: TableId,
@@ -42,7 +43,8 @@ pub fn read(space: &Space) -> PgResult<Vec<Sequence>> {
     Ok(page.special().chunks(ENTRY_BYTES).filter_map(decode).collect())
 }
 
-/// Overwrites one of the [`ENTRIES`]. Calls to this function and to [`clear`] must not overlap.
+/// Overwrites the list entry at index `entry`, which must be below [`MAX_ENTRIES`]. This function must not run
+/// concurrently with itself or with [`clear`].
 ///
 /// # Errors
 /// Returns any error from the volume.

@@ -31,7 +31,7 @@ const NATTS_OFFSET: usize = 28;
 /// The location of a row version: its block and one-based slot, as in PostgreSQL's `ctid`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tid {
-    /// Block within the table.
+    /// The block number within the table.
     pub block: u32,
     /// The one-based slot within the block. Zero marks an invalid TID.
     pub slot: u16,
@@ -103,8 +103,9 @@ impl<'a> TupleRef<'a> {
         Xid::new(u64_at(self.0, 0))
     }
 
-    /// Returns the value of the system column `xmax`: [`TupleRef::xmax`], or else `xmin` if that transaction had locked
-    /// the row. Clients use this to detect the rows that ON CONFLICT updated.
+    /// Returns the value of the system column `xmax`. This is [`TupleRef::xmax`] if that is set. Otherwise it is `xmin`
+    /// if the transaction that created this version had locked the previous one, which clients use to detect the rows
+    /// that ON CONFLICT updated.
     pub fn reported_xmax(self) -> Xid {
         if !self.xmax().is_valid() && self.has_flag(mask::LOCKED_BY_UPDATER) {
             self.xmin()
@@ -149,7 +150,7 @@ impl<'a> TupleRef<'a> {
         self.infomask() & bit != 0
     }
 
-    /// The stored values.
+    /// Returns a reader over the stored column values.
     #[inline]
     pub fn values(self) -> ValueReader<'a> {
         ValueReader::new(&self.0[HEADER_BYTES..])
@@ -266,8 +267,9 @@ pub(crate) fn copy_header(from: TupleRef<'_>, tuple: &mut [u8]) {
     tuple[..INFOMASK_OFFSET + 2].copy_from_slice(&from.bytes()[..INFOMASK_OFFSET + 2]);
 }
 
-/// Prepares a version to be moved to other storage with its MVCC header. There it is the root of a chain and, if it was
-/// updated, looks deleted until it is linked to its successor.
+/// Removes a row version from its update chain, so that it can be copied to other storage with its MVCC header. The
+/// copy is the root of a new chain. If the version was updated, the copy looks deleted until it is linked to its
+/// successor.
 pub(crate) fn detach_from_chain(tuple: &mut [u8]) {
     tuple[CTID_OFFSET..INFOMASK_OFFSET].fill(0);
     let ended = if u64_at(tuple, XMAX_OFFSET.into()) == 0 { 0 } else { mask::KEYS_UPDATED };

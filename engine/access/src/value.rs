@@ -99,8 +99,8 @@ pub fn numeric_units(stored: &[u8]) -> Option<(i128, u32)> {
     }
 }
 
-/// Appends `units * 10^-scale` as a stored `numeric` (tag included) with display scale `scale`. The scale is at most
-/// 36, that of a product of two results of [`numeric_units`].
+/// Appends `units * 10^-scale` as a stored `numeric` (tag included) with display scale `scale`. The scale must be at
+/// most 36, which allows for the product of two results of [`decode_scaled_numeric`].
 pub fn put_numeric_units(units: i128, scale: u32, out: &mut Vec<u8>) {
     assert!(scale <= 36, "{scale} decimals are more than a product has");
     let written = put_numeric(out, |body| {
@@ -136,7 +136,7 @@ pub struct ValueReader<'a> {
 }
 
 impl<'a> ValueReader<'a> {
-    /// Starts at the first value.
+    /// Creates a reader positioned at the first value in `bytes`.
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes, depth: 0 }
@@ -250,7 +250,7 @@ impl<'a> ValueReader<'a> {
         std::str::from_utf8(bytes).map(Some).map_err(|_| corrupt_value_error("a text that is not UTF-8"))
     }
 
-    /// Like [`ValueReader::raw`], but returns `None` for NULL.
+    /// Like [`ValueReader::next_stored_bytes`], but returns `None` for NULL.
     ///
     /// # Errors
     /// `XX001` if the data is corrupt.

@@ -85,8 +85,8 @@ impl Workers {
         items: &mut [T],
         order: impl Fn(&T, &T) -> std::cmp::Ordering + Sync,
     ) -> PgResult<()> {
-        /// The minimum and maximum size of a part. A smaller part is not worth a thread, and a larger one would delay
-        /// interrupts.
+        /// The minimum and maximum number of items that one worker sorts as one task. Fewer are not worth a thread, and
+        /// more would delay interrupts.
         const PART_SIZE_LIMITS: (usize, usize) = (1 << 13, 1 << 19);
         if items.is_sorted_by(|a, b| order(a, b).is_le()) {
             return Ok(());

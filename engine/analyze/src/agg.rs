@@ -14,8 +14,8 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Leniency;
 use std::cell::RefCell;
 
-/// A GROUPING call that cannot be resolved until its level's GROUP BY is analyzed. Until then, `Expr::Grouping::keys`
-/// holds only the call's index.
+/// A GROUPING call that cannot be resolved until the GROUP BY clause of its query level has been analyzed. Until then,
+/// `Expr::Grouping::keys` holds only the call's index.
 #[derive(Debug)]
 pub(crate) struct GroupingCall {
     /// The arguments, relative to the query level that the call belongs to, with their source positions.
@@ -89,7 +89,8 @@ fn forbidding_clause(expr_kind: ParseExprKind, call_kind: CallKind) -> Option<&'
 }
 
 impl Analyzer<'_> {
-    /// Fails if this kind of call is not allowed in the clause being analyzed `up` levels up.
+    /// Fails if this kind of call is not allowed in the clause that is being analyzed in the query `up` levels above
+    /// the current one.
     pub(crate) fn check_call_allowed(&self, call_kind: CallKind, up: usize, position: usize) -> PgResult<()> {
         let level = self.level_up(up);
         let expr_kind = level.expr_kind.unwrap_or(ParseExprKind::Other);
@@ -157,8 +158,8 @@ impl Analyzer<'_> {
         Ok(keys)
     }
 
-    /// Finds the argument that an aggregate's ORDER BY key refers to: one that equals the key, or did before the call
-    /// coerced it.
+    /// Finds the aggregate argument that an ORDER BY key inside the call refers to. The argument must equal the key,
+    /// with or without the implicit cast that the call added to it.
     fn argument_for_key<'e>(
         &mut self,
         call: &ast::FuncCall,
@@ -183,8 +184,8 @@ impl Analyzer<'_> {
         Ok(self.choose_by_using_rules(found, side).map(|index| &args[index]))
     }
 
-    /// Rejects unsortable grouping sets where PostgreSQL does: it has to hash them, and then cannot order an
-    /// aggregate's input.
+    /// Rejects grouping sets with unsortable keys in the same cases as PostgreSQL. PostgreSQL must hash such sets, and
+    /// hashing cannot order an aggregate's input.
     fn check_unsortable_sets(&self, query: &Query) -> PgResult<()> {
         let sets =
             query.grouping_sets.as_ref().filter(|_| self.env.rejects(Leniency::UnsortableGroupingSets));
@@ -257,7 +258,8 @@ impl Analyzer<'_> {
         Ok(up)
     }
 
-    /// Source position of a GROUPING call in `expr` that belongs to the level `up` levels up.
+    /// Returns the source position of a GROUPING call in `expr` that belongs to the query `up` levels above the current
+    /// one.
     fn grouping_position(&self, expr: &Expr, up: usize) -> Option<usize> {
         let mut found = None;
         visit::visit(expr, 0, &mut |node, depth| {
@@ -389,7 +391,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// The name of a CTE that `arg` references and that is defined outside `arg` but fewer than `up` levels up.
+/// Returns the name of a CTE that `arg` references, if the CTE is defined outside `arg` and fewer than `up` query
+/// levels above it.
 fn find_lower_level_cte(arg: &Expr, up: usize) -> Option<String> {
     let mut found = None;
     visit::rewrite(&mut arg.clone(), 0, &mut |node, depth| {
@@ -409,7 +412,8 @@ fn find_lower_level_cte(arg: &Expr, up: usize) -> Option<String> {
     found
 }
 
-/// Validates a direct argument, which is evaluated once per group at its aggregate's query level.
+/// Validates a direct argument of an ordered-set aggregate. Such an argument is evaluated once per group, at the
+/// aggregate's query level.
 fn check_direct_argument(arg: &Expr, up: usize) -> PgResult<()> {
     let refuse = |message: &str, at| Err(PgError::new(code::GROUPING_ERROR, message).at(Some(at)));
     let is_lower =
@@ -443,9 +447,9 @@ fn aggregation_level(node: &Expr) -> Option<usize> {
 struct UngroupedColumnChecker<'q, 'a> {
     analyzer: &'q Analyzer<'a>,
     query: &'q Query,
-    /// GROUP BY expressions.
+    /// The query's GROUP BY expressions.
     group_exprs: &'q [&'q Expr],
-    /// Plain columns that every grouping set has.
+    /// The plain column references that appear in every grouping set.
     common_vars: &'q [Var],
     /// The primary key constraints that functional dependencies were derived from.
     constraint_deps: &'q RefCell<Vec<Oid>>,

@@ -66,8 +66,8 @@ impl Analyzer<'_> {
         Ok(Expr::Aggregate(Box::new(aggregate)))
     }
 
-    /// Checks that WITHIN GROUP splits direct and aggregated arguments as the aggregate declares. Function lookup saw
-    /// them as one list.
+    /// Checks that the call has as many direct arguments and WITHIN GROUP arguments as the aggregate declares. Function
+    /// lookup cannot check this, because it treats both as one list.
     fn check_within_group(
         &self,
         call: &ast::FuncCall,

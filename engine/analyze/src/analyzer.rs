@@ -12,104 +12,104 @@ use redoubt_functions::{Env, Oid};
 /// messages (as in PostgreSQL).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParseExprKind {
-    /// Output columns of SELECT.
+    /// The target list of a SELECT.
     SelectTarget,
-    /// INSERT's source expressions.
+    /// The expressions that an INSERT inserts.
     InsertTarget,
-    /// UPDATE's assigned expressions.
+    /// The values assigned in the SET clause of an UPDATE.
     UpdateSource,
-    /// RETURNING.
+    /// A RETURNING list.
     Returning,
-    /// JOIN ... ON.
+    /// The ON condition of a join.
     JoinOn,
-    /// JOIN ... USING.
+    /// The USING clause of a join.
     JoinUsing,
     /// A function in FROM.
     FromFunction,
     /// A subquery in FROM.
     FromSubselect,
-    /// WHERE.
+    /// A WHERE clause.
     Where,
-    /// HAVING.
+    /// A HAVING clause.
     Having,
-    /// FILTER.
+    /// The FILTER clause of an aggregate call.
     Filter,
-    /// PARTITION BY of a window.
+    /// The PARTITION BY clause of a window.
     WindowPartition,
-    /// ORDER BY of a window.
+    /// The ORDER BY clause of a window.
     WindowOrder,
-    /// A frame's offset.
+    /// An offset in a window frame clause.
     WindowFrame,
-    /// GROUP BY.
+    /// A GROUP BY clause.
     GroupBy,
-    /// ORDER BY.
+    /// An ORDER BY clause.
     OrderBy,
-    /// DISTINCT ON.
+    /// A DISTINCT ON clause.
     DistinctOn,
-    /// LIMIT.
+    /// A LIMIT clause.
     Limit,
-    /// OFFSET.
+    /// An OFFSET clause.
     Offset,
-    /// VALUES lists.
+    /// A VALUES list.
     Values,
     /// The only row of an INSERT ... VALUES, which is treated like a target list.
     SingleValues,
-    /// CHECK constraints.
+    /// The condition of a CHECK constraint.
     CheckConstraint,
-    /// DEFAULT expressions.
+    /// The DEFAULT expression of a column.
     ColumnDefault,
-    /// Generated columns.
+    /// The expression of a generated column.
     GeneratedColumn,
-    /// Index expressions.
+    /// An expression used as an index key.
     IndexExpression,
-    /// Index predicates.
+    /// The WHERE clause of a partial index.
     IndexPredicate,
-    /// ALTER TABLE ... USING.
+    /// The USING expression of ALTER COLUMN ... TYPE.
     AlterTransform,
-    /// PARTITION BY of a table.
+    /// An expression in the PARTITION BY clause of a table.
     PartitionKey,
-    /// FOR VALUES of a partition.
+    /// A value in the FOR VALUES clause of a partition.
     PartitionBound,
-    /// EXECUTE's parameters.
+    /// A parameter value of an EXECUTE statement.
     ExecuteParameter,
-    /// CALL's arguments.
+    /// An argument of a CALL statement.
     CallArgument,
-    /// COPY ... WHERE.
+    /// The WHERE clause of COPY.
     CopyWhere,
-    /// A condition of MERGE's WHEN.
+    /// The condition in a WHEN clause of MERGE.
     MergeWhen,
-    /// WHEN of a trigger.
+    /// The WHEN condition of a trigger.
     TriggerWhen,
-    /// USING and WITH CHECK of a policy.
+    /// The USING or WITH CHECK condition of a row security policy.
     Policy,
-    /// Anything else: no restriction.
+    /// Any other context. No constructs are restricted in it.
     Other,
 }
 
 /// The state of one query level during analysis.
 #[derive(Debug, Default)]
 pub(crate) struct QueryLevel {
-    /// Range table so far.
+    /// The range-table entries added so far.
     pub rtable: Vec<RangeTblEntry>,
     /// The names currently visible.
     pub scope: Scope,
-    /// WITH queries of this level.
+    /// The CTEs defined at this query level.
     pub ctes: Vec<Cte>,
     /// Query nesting depth of each entry of `ctes`.
     pub cte_depths: Vec<usize>,
-    /// Named windows first, then the anonymous ones that OVER (...) adds.
+    /// The query's windows: first the named ones, then the anonymous ones from OVER (...) clauses.
     pub windows: Vec<WindowClause>,
-    /// An aggregate of this level was seen.
+    /// Whether an aggregate call that belongs to this query level has been found.
     pub has_aggs: bool,
-    /// A window function was seen.
+    /// Whether a window function call has been found.
     pub has_window_funcs: bool,
-    /// A set-returning function was seen in the target list.
+    /// Whether a set-returning function has been found in the target list.
     pub has_target_srfs: bool,
     /// The clause that contains the expression being analyzed.
     pub expr_kind: Option<ParseExprKind>,
 }
 
-/// Analyzes one statement. Levels form a stack: the last is the query being analyzed, and a
+/// The state for analyzing one statement. Query levels form a stack: the last is the query being analyzed, and a
 /// [`crate::query::Var`]'s `levels_up` counts from there.
 pub struct Analyzer<'a> {
     pub(crate) catalog: CatalogView<'a>,
@@ -120,13 +120,14 @@ pub struct Analyzer<'a> {
     pub(crate) levels: Vec<QueryLevel>,
     /// The views being expanded, outermost first. Used to stop infinite recursion when a view references itself.
     pub(crate) views: Vec<Oid>,
-    /// Whether the query will not be executed, so that a view that references itself may be left unexpanded.
+    /// Whether a view that references itself is left unexpanded instead of causing an error. Set only if the query will
+    /// not be executed.
     pub(crate) allows_view_cycles: bool,
     pub(crate) depth: NestingDepth,
-    /// The old and new type of a field whose type has changed, if a stored row constructor had to be cast because of
-    /// it.
+    /// The old and new type of a composite type's field. Set if a stored row constructor needed a cast because the
+    /// field's type has changed since it was stored.
     pub(crate) retyped_field: Option<[Oid; 2]>,
-    /// Which rules apply to the columns that USING merges.
+    /// Whether columns merged by JOIN ... USING follow PostgreSQL's rules or those of earlier releases.
     pub(crate) using_rules: UsingRules,
 }
 
@@ -140,7 +141,7 @@ pub(crate) struct NestingDepth {
 }
 
 impl NestingDepth {
-    /// Maximum depth at which the planner fits in a session's stack.
+    /// The maximum nesting depth of query levels. Planning a deeper query could overflow the session's stack.
     const MAX: usize = 1200;
 
     /// Records that `levels` more levels lie below the current one. Fails if that exceeds the maximum depth.

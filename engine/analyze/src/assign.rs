@@ -54,7 +54,8 @@ impl Analyzer<'_> {
         Ok((relation, item))
     }
 
-    /// Refines the error for a target that cannot be opened, in case it is a trigger's transition table.
+    /// Improves the error for a target table that cannot be opened, if its name is that of a trigger's transition
+    /// table.
     fn missing_target_error(&self, name: &ast::ObjectName, error: PgError) -> PgError {
         let ([name], Some(variables)) = (&name.parts[..], self.params.names()) else { return error };
         if error.code() != code::UNDEFINED_TABLE || variables.tables.iter().all(|table| table.0 != name.name)
@@ -146,8 +147,8 @@ impl Analyzer<'_> {
         analyzer.default_expression(&raw, &attribute).map(Some).map_err(crate::view::without_position)
     }
 
-    /// The default that a column without its own inherits from its type: the default of the domain or base type, or a
-    /// NULL that is checked against the domain's constraints.
+    /// Returns the default that a column with no DEFAULT clause inherits from its type: the default of the domain or
+    /// base type, or a NULL that is checked against the domain's constraints.
     pub(crate) fn type_default(&mut self, attribute: &Attribute) -> PgResult<Option<Expr>> {
         let info = self.type_info(attribute.type_oid)?;
         if info.representation != 0 {
@@ -232,12 +233,13 @@ impl Analyzer<'_> {
         self.cast_default(Expr::Call(Box::new(call)), attribute, 0)
     }
 
-    /// A NULL of a column's type.
+    /// Builds a NULL constant of the column's type.
     pub(crate) fn null_for_column(attribute: &Attribute) -> Expr {
         Expr::Const { value: Datum::Null, ty: column_type(attribute) }
     }
 
-    /// Creates an analyzer for text from the catalogs. None of the current statement's names are visible to it.
+    /// Creates an analyzer for SQL text stored in the catalogs. None of the current statement's names are visible to
+    /// it.
     pub(crate) fn for_stored_text<'b>(&'b self, path: &'b [Oid]) -> Analyzer<'b> {
         Analyzer {
             catalog: self.catalog,
@@ -263,7 +265,7 @@ pub(crate) fn column_type(attribute: &Attribute) -> crate::query::ColumnType {
     }
 }
 
-/// An entry of the target list that assigns to a column.
+/// Builds a target-list entry that assigns `expr` to the column.
 pub(crate) fn assignment_entry(column: &TargetColumn, expr: Expr) -> TargetEntry {
     TargetEntry { expr, name: column.name.clone(), junk: false, target_attno: column.attno, origin: (0, 0) }
 }

@@ -7,7 +7,7 @@ use crate::query::{Position, Var};
 pub enum AttributeKind {
     /// The column with this 0-based index.
     Column(usize),
-    /// All columns, as one value.
+    /// A whole-row reference: all columns as one composite value.
     WholeRow,
     /// A system column, produced by a table scan.
     System,
@@ -32,7 +32,8 @@ impl AttributeKind {
 }
 
 impl Var {
-    /// The [presence](AttributeKind::Presence) of a range-table entry.
+    /// Builds a reference to the [pseudo-column](AttributeKind::Presence) that is true if range-table entry `rt` has a
+    /// row, and NULL where an outer join found no match.
     pub fn presence(rt: usize) -> Var {
         let (type_oid, position) = (redoubt_functions::types::BOOL, Position::default());
         Var { rt, attno: PRESENCE_ATTNO, type_oid, typmod: -1, collation: 0, levels_up: 0, position }

@@ -9,7 +9,7 @@ use redoubt_functions::{Oid, types};
 /// A candidate function or operator in overload resolution.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate<T> {
-    /// Declared types, one per actual argument.
+    /// The declared parameter type for each argument of the call.
     pub args: Vec<Oid>,
     /// The function or operator.
     pub target: T,
@@ -31,7 +31,7 @@ impl Analyzer<'_> {
         Ok(kept)
     }
 
-    /// The best of several matching candidates; `None` when they are equally good.
+    /// Selects the best of several matching candidates. Returns `None` if the call is ambiguous.
     pub(crate) fn select_candidate<T>(
         &self,
         actual: &[Oid],
@@ -132,7 +132,8 @@ impl Analyzer<'_> {
         Ok(candidates.into_iter().zip(fits).filter(|(_, fit)| *fit).map(|(candidate, _)| candidate).collect())
     }
 
-    /// If all known arguments have the same type, assumes that the unknown ones have it too.
+    /// Selects a candidate by assuming that the arguments of unknown type have the same type as the other arguments.
+    /// Applies only if those all have one type.
     fn assume_same_type<T>(
         &self,
         inputs: &[Oid],
@@ -154,9 +155,10 @@ impl Analyzer<'_> {
         Ok(if fitting.len() == 1 { fitting.pop() } else { None })
     }
 
-    /// Picks the candidate from which all others differ only by taking `halfvec` or `sparsevec` instead of `vector`.
-    /// PostgreSQL has no such step; it keeps calls working that releases without those overloads accepted. Making
-    /// `vector` a preferred type instead would leave it without a common type with the other two.
+    /// Selects the `vector` overload if the other candidates differ from it only by taking `halfvec` or `sparsevec`.
+    /// PostgreSQL has no such step. It keeps calls working that were unambiguous in earlier releases, which lacked
+    /// those overloads. Making `vector` a preferred type instead would leave it without a common type with the other
+    /// two.
     fn prefer_vector_overload<T>(&self, candidates: &[Candidate<T>]) -> PgResult<Option<usize>> {
         let name = |oid: Oid| self.type_info(oid).map(|info| info.extension.map(|code| code.name));
         let mut fitting = Vec::new();

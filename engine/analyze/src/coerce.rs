@@ -10,11 +10,11 @@ use redoubt_functions::{Datum, Oid, TypeRef, io, types};
 /// The context of a coercion, which determines the casts allowed (`CoercionContext`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CoercionContext {
-    /// Only casts marked implicit.
+    /// Allows only implicit casts.
     Implicit,
-    /// Also casts marked for assignment.
+    /// Allows implicit casts and assignment casts.
     Assignment,
-    /// Any cast, because the query requests it explicitly.
+    /// Allows any cast, because the query requests it explicitly.
     Explicit,
 }
 
@@ -25,7 +25,7 @@ pub enum CoercionPath {
     None,
     /// The types are binary-compatible, so the value is only relabeled.
     Relabel,
-    /// A cast function.
+    /// Conversion by the cast function with this OID.
     Function(Oid),
     /// An array conversion, applied element by element.
     Array,
@@ -43,7 +43,7 @@ impl Analyzer<'_> {
         self.env.type_name(oid, -1)
     }
 
-    /// A column type without modifier and with the type's own collation.
+    /// Returns the column type for `oid`, with no type modifier and with the type's default collation.
     pub(crate) fn plain_type(&self, oid: Oid) -> PgResult<ColumnType> {
         Ok(ColumnType { type_oid: oid, typmod: -1, collation: self.type_info(oid)?.collation })
     }
@@ -331,8 +331,8 @@ impl Analyzer<'_> {
         self.coerce_to_domain(Expr::Const { value, ty }, target, context, explicit, position)
     }
 
-    /// Runs the input function on a literal. A qualified `regclass` is resolved like a table in FROM, so in a stored
-    /// definition it needs no USAGE on its schema.
+    /// Converts a literal with its type's input function. A schema-qualified `regclass` literal is resolved like a
+    /// table in FROM, so in a stored definition it needs no USAGE privilege on its schema.
     fn literal_value(&self, type_oid: Oid, typmod: i32, text: &str) -> PgResult<Datum> {
         if type_oid == types::REGCLASS
             && let Ok([schema, name]) = redoubt_catalog::regnames::split_name(text).as_deref()

@@ -25,7 +25,7 @@ impl ColumnType {
 }
 
 impl Expr {
-    /// The same value with this collation, if its type has one.
+    /// Returns the expression with the given collation, or unchanged if its type is not collatable.
     #[must_use]
     pub fn with_collation(self, collation: Oid) -> Expr {
         let ty = self.ty().with_collation(collation);

@@ -22,7 +22,8 @@ pub(crate) struct InferenceElement {
     pub opclass: Option<Oid>,
 }
 
-/// `ON CONFLICT (...) WHERE ...`, or ON CONSTRAINT. In its expressions the target has the range-table index 0.
+/// The conflict target of an INSERT: `ON CONFLICT (...) WHERE ...` or `ON CONFLICT ON CONSTRAINT`. In its expressions,
+/// the target table has range-table index 0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConflictTarget {
     pub(crate) elements: Vec<InferenceElement>,
@@ -86,7 +87,7 @@ impl Analyzer<'_> {
         Ok(result)
     }
 
-    /// Infers the arbiter indexes on `relation`, the table that is finally modified.
+    /// Infers the arbiter indexes of ON CONFLICT. `relation` is the table that is modified after rewriting.
     pub(crate) fn choose_arbiters(&mut self, conflict: &mut OnConflict, relation: &Relation) -> PgResult<()> {
         if let Some(target) = conflict.target.take().filter(|wanted| wanted.constraint == 0) {
             conflict.arbiter_indexes = self.infer_arbiter_indexes(&target, relation)?;
@@ -303,7 +304,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// Rejects a deferrable index as arbiter, because it cannot report a conflict in time.
+/// Rejects a deferrable unique index as an ON CONFLICT arbiter, because it may detect a conflict only after the row is
+/// inserted.
 fn check_immediate(index: &Index) -> PgResult<()> {
     if index.row.indimmediate {
         return Ok(());

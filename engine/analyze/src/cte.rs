@@ -39,13 +39,13 @@ enum CteLookup {
     Current,
     /// A later CTE of the WITH RECURSIVE, with its index among the pending ones.
     Pending(usize),
-    /// A CTE whose analysis triggered that of the current one, so the two are mutually recursive. Holds its source
-    /// position.
+    /// A CTE that is still being analyzed and references the current one, so the two are mutually recursive. Holds its
+    /// source position.
     MutuallyRecursive(usize),
 }
 
 impl Analyzer<'_> {
-    /// Analyzes WITH; its queries become visible one after the other.
+    /// Analyzes a WITH clause. Each CTE becomes visible to the ones that follow it.
     pub(crate) fn with_clause(&mut self, with: &ast::With) -> PgResult<()> {
         let mut names = std::collections::HashSet::new();
         for cte in &with.ctes {
@@ -176,7 +176,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Enters or leaves the WITH clause of a query that may be recursive.
+    /// Records whether the analyzer is inside the nested WITH clause of a possibly recursive CTE.
     fn set_in_nested_with(&mut self, in_with: bool) {
         let above = self.levels.len() - 2;
         if let Some(recursion) = self.levels[above].scope.recursive_ctes.last_mut() {
@@ -256,8 +256,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Whether `before` is the default collation and `after` has the same sort order. Views from the first release rely
-    /// on this being allowed.
+    /// Whether `before` is the default collation and `after` has the same sort order. A recursive term may change a
+    /// column's collation in this way, because views created by the first release depend on it.
     fn is_default_with_same_order(&self, before: u32, after: u32) -> PgResult<bool> {
         use redoubt_functions::collation::{DEFAULT, for_order};
         Ok(before == DEFAULT && for_order(self.env, before)? == for_order(self.env, after)?)
@@ -382,7 +382,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The top-level UNION of a CTE's query, if it is one.
+/// Returns the top-level set operation of a CTE's query, if it is a UNION.
 fn top_level_union(query: &ast::DmlStatement) -> Option<&ast::SetOperation> {
     let ast::DmlStatement::Select(query) = query else { return None };
     match &query.body {
@@ -411,7 +411,7 @@ fn form_violation(query: &ast::DmlStatement) -> Option<&'static str> {
     }
 }
 
-/// Finds a clause on a UNION that is not implemented for recursive queries, here or in PostgreSQL.
+/// Finds a clause on a UNION that neither Redoubt nor PostgreSQL supports in a recursive query.
 fn unsupported_clause(query: &ast::DmlStatement) -> Option<(&'static str, Option<usize>)> {
     let ast::DmlStatement::Select(query) = query else { return None };
     if let Some(sort) = query.order_by.first() {

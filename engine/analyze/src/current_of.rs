@@ -14,8 +14,8 @@ const CTID: i16 = -1;
 const TABLEOID: i16 = -6;
 
 impl Call {
-    /// Whether this is the `cursor_row` call, which returns the TID of a cursor's current row. It is identified by name
-    /// only.
+    /// Whether this is a call of the internal `cursor_row` function, which returns the TID of a cursor's current row
+    /// for WHERE CURRENT OF. The function has no OID, so it is identified by name.
     pub fn is_cursor_row(&self) -> bool {
         self.proc_oid == 0 && &*self.name == "cursor_row"
     }

@@ -52,8 +52,8 @@ pub fn analyze_default(raw: &ast::Expr, column: &Attribute, context: AnalyzeCont
     context.analyzer().default_expression(raw, column)
 }
 
-/// The value of a column for which none is given: its default, or the next value of its identity sequence. Returns
-/// `None` for NULL and for a generated column.
+/// Builds the expression for a column that is given no value: its default, or the next value of its identity sequence.
+/// Returns `None` for NULL and for a generated column.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
@@ -65,8 +65,8 @@ pub fn analyze_column_default(
     context.analyzer().column_default(table, attno)
 }
 
-/// The default that a column without its own inherits from its type: a domain's default, or a NULL that is checked
-/// against the domain's constraints. `None` means NULL.
+/// Builds the default that a column with no DEFAULT clause inherits from its type: a domain's default, or a NULL that
+/// is checked against the domain's constraints. `None` means NULL.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
@@ -240,8 +240,8 @@ pub fn analyze_check(raw: &ast::Expr, table: &TableShape, context: AnalyzeContex
     analyze_condition(raw, ParseExprKind::CheckConstraint, "CHECK", table, context)
 }
 
-/// Returns the old and new type of a field used in a stored check's row constructor, if that type has changed since the
-/// check was created.
+/// Detects whether a stored CHECK constraint constructs a row with a field whose type has changed since the constraint
+/// was created. Returns the field's old and new type.
 ///
 /// # Errors
 /// As [`analyze_check`].
@@ -309,8 +309,8 @@ pub fn analyze_index_predicate(
     Err(PgError::new(code::INVALID_OBJECT_DEFINITION, message))
 }
 
-/// Whether the expression is stored, and so was validated at creation. It is not checked again, so that a table stays
-/// usable if a function it uses is later declared mutable.
+/// Whether the expression was read from the catalogs, and so was validated when it was created. It is not checked
+/// again, so that a table stays usable if a function it uses is later declared mutable.
 fn is_already_validated(raw: &ast::Expr) -> bool {
     matches!(raw, ast::Expr::Stored(_))
 }

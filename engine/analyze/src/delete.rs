@@ -1,4 +1,4 @@
-//! DELETE (PostgreSQL's transformDeleteStmt).
+//! Analysis of DELETE (PostgreSQL's transformDeleteStmt).
 
 use crate::analyzer::Analyzer;
 use crate::query::{CommandType, FromExpr, Perms, Query};

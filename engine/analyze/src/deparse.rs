@@ -1,7 +1,7 @@
 //! Deparses typed trees to SQL as PostgreSQL's ruleutils.c does, for `pg_get_expr`, `pg_get_viewdef` and
 //! `pg_get_constraintdef`.
 //!
-//! Names are qualified where `path` would not find them.
+//! Names are schema-qualified where the search path would not find them.
 
 mod call;
 mod constant;
@@ -28,9 +28,9 @@ use std::sync::Arc;
 
 /// The catalogs, session and options needed to print a tree.
 pub struct DeparseContext<'a> {
-    /// The catalogs, for names.
+    /// The catalogs, used to look up object names.
     pub catalog: CatalogView<'a>,
-    /// The session, for the output of constants.
+    /// The session environment, used to format constants as text.
     pub env: &'a dyn Env,
     /// The search path, with `pg_catalog` at its effective position. Names found in it are not qualified.
     pub path: &'a [Oid],
@@ -94,10 +94,10 @@ const INDENT: i32 = 8;
 const INDENT_JOIN: i32 = 4;
 /// Indentation of the continuation lines of a list.
 const INDENT_LIST: i32 = 4;
-/// Beyond this many columns indentation grows more slowly.
+/// The indentation, in columns, beyond which further nesting is indented by less.
 const INDENT_LIMIT: i32 = 40;
 
-/// The printer's state.
+/// The state of the deparser while it prints a tree as SQL.
 struct Printer<'a> {
     context: DeparseContext<'a>,
     out: String,
@@ -105,12 +105,12 @@ struct Printer<'a> {
     indent: i32,
     /// Whether to print without line breaks, as for a body that is a single RETURN.
     is_one_line: bool,
-    /// Names that can be referred to, innermost query last.
+    /// The names in scope at each query level, innermost last.
     scopes: Vec<DeparseScope>,
     /// Whether columns are qualified with their relation's name.
     qualify_columns: bool,
-    /// Whether GROUP BY is being printed, where a function name that could be mistaken for ROLLUP or CUBE needs
-    /// disambiguating.
+    /// Whether a GROUP BY clause is being printed. In it, a call of a function named `rollup` or `cube` must be
+    /// distinguished from the keyword.
     in_group_by: bool,
     /// Names of the parameters that represent rows.
     row_param_names: &'static [&'static str],
@@ -178,7 +178,7 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Indents a statement's first word.
+    /// Prints the indentation before a statement's first word.
     fn begin_statement(&mut self) {
         self.indent += INDENT;
         if !self.is_one_line {

@@ -11,7 +11,7 @@ use redoubt_functions::{Attribute, TupleDesc};
 /// The column name that represents VALUE.
 const VALUE: &str = "value";
 
-/// The table that the constraints of a domain are analyzed against.
+/// Builds the one-column pseudo-table that represents VALUE when a domain's constraints are analyzed.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.

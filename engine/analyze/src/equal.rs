@@ -49,7 +49,8 @@ pub fn same(a: &Expr, b: &Expr) -> bool {
     }
 }
 
-/// Compares the arms of two ORs. `(a OR b) OR c` equals `a OR b OR c`, because a dump turns the first into the second.
+/// Whether two OR expressions have the same operands. `(a OR b) OR c` counts as equal to `a OR b OR c`, because dumping
+/// and restoring turns the first into the second.
 fn same_or_args(mut a: &[Expr], mut b: &[Expr]) -> bool {
     loop {
         match (a, b) {
@@ -139,7 +140,7 @@ fn same_case(a: &Expr, b: &Expr) -> bool {
         && same(oa, ob)
 }
 
-/// Whether two calls are of one function with the same arguments.
+/// Whether two calls invoke the same function with the same arguments.
 pub fn same_call(a: &Call, b: &Call) -> bool {
     a.proc_oid == b.proc_oid
         && (a.proc_oid != 0 || a.name == b.name)

@@ -37,8 +37,8 @@ impl Analyzer<'_> {
         self.coerce(expr, types::TEXT, -1, CoercionContext::Implicit, false, position)
     }
 
-    /// Analyzes a subexpression. Recursion fits in a session's stack because the parser flattens AND and OR and rejects
-    /// deep trees.
+    /// Analyzes a subexpression. The recursion cannot overflow the session's stack, because the parser flattens AND and
+    /// OR and rejects deep trees.
     fn transform(&mut self, expr: &ast::Expr) -> PgResult<Expr> {
         let transformed = self.transform_node(expr)?;
         // Some constructs copy their operands, so a tree can double at each level on the way up.

@@ -274,7 +274,8 @@ impl Analyzer<'_> {
         Ok(Expr::Subscript { arg: Box::new(value), indexes: vec![(None, Some(key))], slice: false, ty })
     }
 
-    /// Subscripts of a `jsonb`: keys as text, indexes as integers (`jsonb_subscript_transform`).
+    /// Analyzes subscripts on a `jsonb` value. Keys are coerced to text and indexes to integers
+    /// (`jsonb_subscript_transform`).
     fn jsonb_subscript(&mut self, value: Expr, steps: &[&ast::Indirection]) -> PgResult<Expr> {
         let mut indexes = Vec::with_capacity(steps.len());
         for step in steps {
@@ -354,7 +355,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The field of a composite value, if it has one of this name.
+    /// Builds a selection of the named field from a composite value. Returns `None` if there is no such field.
     pub(crate) fn select_field(&mut self, arg: Expr, name: &str) -> PgResult<Option<Expr>> {
         let ty = arg.ty();
         // Fields of a ROW(...) constructor have no names; a whole-row variable's are its columns.

@@ -112,8 +112,8 @@ impl Analyzer<'_> {
         Ok(Expr::RowCompare { calls, equalities, op })
     }
 
-    /// Builds a row comparison for a nonstandard operator name, if all the operators have the same strategy in B-tree
-    /// families.
+    /// Builds a row comparison for an operator whose name is not one of the standard comparisons. The per-field
+    /// operators must all belong to B-tree operator families, with the same strategy number.
     fn row_comparison_by_family(&mut self, calls: Vec<Call>, position: usize) -> PgResult<Option<Expr>> {
         use RowCompareOp::{Greater, GreaterEqual, Less, LessEqual};
         let (mut operators, mut negators) = (Vec::new(), Vec::new());
@@ -137,7 +137,8 @@ impl Analyzer<'_> {
         Ok(self.family_equalities(&negators, EQUAL)?.map(|_| Expr::Or(tests)))
     }
 
-    /// For each operator, the equality of a B-tree family in which it has this strategy.
+    /// Finds the equality operator that corresponds to each of `operators`. It is taken from a B-tree operator family
+    /// in which that operator has the strategy number `strategy`.
     fn family_equalities(&self, operators: &[Oid], strategy: i16) -> PgResult<Option<Vec<Arc<PgOperator>>>> {
         let equality = |operator: &Oid| {
             let members = self.catalog.families_of_operator(*operator)?;
@@ -150,7 +151,7 @@ impl Analyzer<'_> {
         operators.iter().map(equality).collect()
     }
 
-    /// An operator call that must yield a boolean.
+    /// Builds an operator call, and checks that it returns boolean.
     pub(crate) fn boolean_call(
         &mut self,
         name: &ast::OpName,
@@ -358,7 +359,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether an expression refers to columns of this level.
+/// Whether an expression refers to columns of the current query level.
 fn has_var(expr: &Expr) -> bool {
     // A subquery may refer to outer columns, and is not a constant in any case.
     crate::visit::any(expr, &mut |node, _| {

@@ -13,7 +13,7 @@ pub(crate) struct AnalyzedFromItem {
     pub item: FromItem,
     /// The namespace item that holds its output columns.
     pub top_ns_item: NamespaceItem,
-    /// All namespace items that the FROM item makes visible, including `top_ns_item`.
+    /// All namespace items that the FROM item makes visible, including `top_namespace_item`.
     pub namespace: Vec<NamespaceItem>,
 }
 
@@ -92,7 +92,7 @@ impl Analyzer<'_> {
         Ok(NamespaceItem { rel_visible: alias.is_some(), ..item })
     }
 
-    /// Runs `f` for a FROM item. Items to its left are visible only if `lateral` is set.
+    /// Runs `f` to analyze a FROM item. The items to its left are visible only if `lateral` is set.
     pub(crate) fn with_lateral<T>(
         &mut self,
         lateral: bool,

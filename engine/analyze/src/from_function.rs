@@ -101,7 +101,8 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// The columns that `*` expands to for a FROM item; see [`is_in_star`].
+    /// Returns the columns that `*` expands to for a FROM item, omitting the hidden columns of
+    /// `aurora_replica_status()`.
     pub(crate) fn star_columns(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
         let mut columns = self.expand_item(up, item, position);
         columns.retain(|(_, value)| {

@@ -18,8 +18,8 @@ const INTERNAL_LANGUAGE: Oid = 12;
 /// `pg_language.oid` of `c`.
 const C_LANGUAGE: Oid = 13;
 
-/// Whether a user-defined function declares an `unknown` argument. Earlier releases let any role do so, and thereby
-/// intercept calls meant for a built-in function.
+/// Whether a user-defined function has a parameter of type `unknown`. Earlier releases let any role create such a
+/// function, which could intercept calls meant for a built-in function.
 fn declares_unknown_argument(proc: &PgProc) -> bool {
     (proc.prokind == 'a' || ![INTERNAL_LANGUAGE, C_LANGUAGE].contains(&proc.prolang))
         && proc.proargtypes.contains(&types::UNKNOWN)
@@ -29,7 +29,7 @@ fn declares_unknown_argument(proc: &PgProc) -> bool {
 #[derive(Clone, Debug)]
 pub(crate) struct FunctionMatch {
     pub proc: Arc<PgProc>,
-    /// For named notation: per parameter, the index of the actual argument.
+    /// For a call in named notation, the index of the argument passed for each parameter.
     pub arg_order: Option<Vec<Option<usize>>>,
     /// Parameters from this index on are elements of the VARIADIC array.
     pub variadic_from: Option<usize>,
@@ -40,7 +40,7 @@ pub(crate) struct FunctionMatch {
 /// The result of looking up a function by name and argument types.
 enum FunctionLookup {
     Function(Candidate<FunctionMatch>),
-    /// `typename(x)` is a cast.
+    /// The call has the form `typename(x)`, and is a cast to this type.
     Cast(Oid),
     NotFound,
     Ambiguous,

@@ -195,7 +195,7 @@ fn cross_product(left: &[Vec<usize>], right: &[Vec<usize>]) -> Option<Vec<Vec<us
     Some(left.iter().flat_map(|a| right.iter().map(|b| union(&[a.clone(), b.clone()]))).collect())
 }
 
-/// Concatenates the parts in order, without duplicates.
+/// Concatenates lists of grouping key indexes in order, without duplicates.
 fn union(parts: &[Vec<usize>]) -> Vec<usize> {
     let mut all: Vec<usize> = Vec::new();
     for member in parts.iter().flatten() {

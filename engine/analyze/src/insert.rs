@@ -255,7 +255,7 @@ impl Analyzer<'_> {
         Ok(InsertSource { values, item: Some(AnalyzedFromItem::single(item).item) })
     }
 
-    /// Puts the assignments in the table's order, with defaults where nothing is assigned
+    /// Sorts the assignments into the table's column order, and adds defaults for unassigned columns
     /// (`rewriteTargetListIU`).
     pub(crate) fn expand_insert_targets(
         &mut self,

@@ -147,7 +147,7 @@ impl Analyzer<'_> {
         Ok((merged, quals))
     }
 
-    /// The value of a merged column (`buildMergedJoinVar`).
+    /// Builds the expression for a column that JOIN ... USING merges from both sides (`buildMergedJoinVar`).
     fn merged_column(
         &mut self,
         kind: ast::JoinKind,

@@ -32,7 +32,7 @@ enum JsonValueRole {
     Member,
     /// The argument of JSON_SERIALIZE.
     Serialized,
-    /// A JSON document, which must be castable to this type.
+    /// A JSON document, which must be castable to the type with this OID.
     Document(Oid),
     /// A variable in PASSING.
     Variable,

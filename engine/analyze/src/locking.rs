@@ -8,7 +8,7 @@ use redoubt_sql::tree as ast;
 use redoubt_version::Leniency;
 
 impl Analyzer<'_> {
-    /// Applies one clause to the tables that it names, or to all.
+    /// Applies a locking clause such as FOR UPDATE to the tables that it names, or to all tables if it names none.
     pub(crate) fn locking_clause(&mut self, query: &mut Query, locking: &ast::Locking) -> PgResult<()> {
         let words = locking.strength.as_str();
         check_lockable(query, words)?;

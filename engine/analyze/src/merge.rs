@@ -142,7 +142,7 @@ impl Analyzer<'_> {
         Ok(MergeWhenClause { kind: when.kind, condition, command, assigned, overriding_system: overriding })
     }
 
-    /// Reduces each WHEN clause to one assignment per column, filling in the relation's defaults.
+    /// Rewrites each WHEN clause of a MERGE to have one assignment per column, filling in the relation's defaults.
     pub(crate) fn expand_when_targets(
         &mut self,
         steps: &mut [MergeWhenClause],
@@ -176,8 +176,9 @@ impl MergeCommand {
     }
 }
 
-/// Completes a MERGE once its target is final. A DEFAULT left unresolved by a view becomes NULL. With BY SOURCE, the
-/// first junk column indicates whether there is a source row.
+/// Completes a MERGE after views have been rewritten to the final target relation. A DEFAULT that a view left
+/// unresolved becomes NULL. If there is a WHEN NOT MATCHED BY SOURCE clause, the first junk column indicates whether
+/// there is a source row.
 pub(crate) fn finish_merge(query: &mut Query) {
     for step in &mut query.merge {
         step.assigned.retain(|entry| !matches!(entry.expr, Expr::SetToDefault(_)));
@@ -213,7 +214,8 @@ fn make_has_row_test(item: &FromItem, query: &Query) -> Expr {
     }
 }
 
-/// The privileges that the actions require. Also rejects a WHEN clause that follows an unconditional one.
+/// Returns the privileges that the actions of a MERGE require. Also rejects a WHEN clause that follows an unconditional
+/// one.
 fn required_privileges(whens: &[ast::MergeWhen]) -> PgResult<Perms> {
     let mut perms = Perms::default();
     let mut ended = [false; 3];

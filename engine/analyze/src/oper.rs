@@ -88,7 +88,8 @@ impl Analyzer<'_> {
             .collect()
     }
 
-    /// The operator for these operand types, or PostgreSQL's error (`oper`, `left_oper`).
+    /// Looks up the operator for these operand types. Fails with PostgreSQL's error if there is none (`oper`,
+    /// `left_oper`).
     pub(crate) fn find_operator(
         &self,
         name: &OpName,
@@ -142,9 +143,10 @@ impl Analyzer<'_> {
         Err(self.operator_error(name, left, right, ambiguous)?.at(position))
     }
 
-    /// Like [`Analyzer::make_op`], for syntax that cannot qualify the operator with a schema: NULLIF, IS DISTINCT FROM,
-    /// CASE, USING and row comparisons. Dumps are restored with only `pg_catalog` in the search path, where `citext`
-    /// would be compared as `text`. With that path, an extension's type therefore uses its own operators.
+    /// Builds an operator call for syntax that cannot schema-qualify the operator: NULLIF, IS DISTINCT FROM, CASE,
+    /// USING and row comparisons. It differs from [`Analyzer::make_op`] only when the search path is just `pg_catalog`,
+    /// as it is while a dump is restored. The operator for an extension's type is then looked up in that type's schema;
+    /// otherwise `citext`, for example, would be compared as `text`.
     pub(crate) fn make_implied_op(
         &mut self,
         name: &OpName,
@@ -242,7 +244,7 @@ impl Analyzer<'_> {
         Ok(found)
     }
 
-    /// `x op ANY (array)` and `x op ALL (array)` (`make_scalar_array_op`).
+    /// Builds the expression for `x op ANY (array)` or `x op ALL (array)` (`make_scalar_array_op`).
     pub(crate) fn make_scalar_array_op(
         &mut self,
         name: &OpName,

@@ -32,7 +32,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Parses a list of stored trees, or of comma-separated SQL expressions.
+/// Parses a list of expressions, given either as serialized trees or as comma-separated SQL.
 fn parse_expressions(text: &str) -> PgResult<Vec<ast::Expr>> {
     if redoubt_sql::is_stored_tree(text) {
         return redoubt_catalog::split_expressions(text)

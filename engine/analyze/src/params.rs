@@ -22,7 +22,7 @@ pub struct Params {
 /// index.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum ParamValues {
-    /// The query must be valid for any values.
+    /// The values are not known, so the query must be valid for any parameter values.
     #[default]
     Any,
     /// The query is only described and not planned, so no values are needed.
@@ -31,12 +31,12 @@ pub(crate) enum ParamValues {
 }
 
 impl Params {
-    /// A fixed list of parameter types.
+    /// Creates parameters whose types are fixed and will not be inferred.
     pub fn fixed(types: Vec<Oid>) -> Params {
         Params { types, is_variable: false, ..Params::default() }
     }
 
-    /// A fixed list of parameter types, with names.
+    /// Creates parameters with fixed types that can also be referenced by name.
     pub fn named(types: Vec<Oid>, names: Arc<VariableNames>) -> Params {
         Params { types, is_variable: false, names: Some(names), ..Params::default() }
     }
@@ -51,8 +51,8 @@ impl Params {
         Params { values: ParamValues::Known(values.into()), ..self }
     }
 
-    /// Resolves a name that matches both a column and a variable to the column, unless variables were configured to
-    /// win. Used for queries in utility statements, where earlier releases did not substitute variables.
+    /// Makes a name that matches both a column and a variable resolve to the column, instead of being reported as
+    /// ambiguous. Used for queries in utility statements, where earlier releases did not substitute variables.
     pub fn preferring_columns(mut self) -> Params {
         if let Some(names) = self.names.as_mut().filter(|names| names.conflict == NameConflict::Error) {
             Arc::make_mut(names).conflict = NameConflict::UseColumn;
@@ -65,7 +65,7 @@ impl Params {
         self.names.clone()
     }
 
-    /// Parameters of a Parse message. A type of 0 or `unknown` is inferred from context.
+    /// Creates the parameters of a Parse message. A type of 0 or `unknown` is inferred from context.
     pub fn variable(types: Vec<Oid>) -> Params {
         Params { types, is_variable: true, ..Params::default() }
     }
@@ -75,15 +75,15 @@ impl Params {
         self.names.as_ref().and_then(|names| names.names.get(number - 1)).map_or(0, |name| name.collation)
     }
 
-    /// The types after analysis.
+    /// Returns the parameter types, including those inferred during analysis.
     pub fn types(&self) -> &[Oid] {
         &self.types
     }
 
     /// Records a reference to `$number`, and returns its type as known so far.
     pub(crate) fn record_reference(&mut self, number: usize, position: usize) -> PgResult<Oid> {
-        /// Highest parameter number. EXECUTE can pass more than the protocol's 65,535, but a reference allocates memory
-        /// for all lower numbers.
+        /// The highest allowed parameter number. It is above the protocol's limit of 65,535 because EXECUTE can pass
+        /// more. A limit is needed because a reference to `$n` allocates memory for all lower numbers.
         const MAX_PARAMS: usize = 1 << 20;
         let missing = number == 0
             || number > MAX_PARAMS
@@ -101,7 +101,8 @@ impl Params {
         Ok(*entry)
     }
 
-    /// In CALL, resets a parameter declared `void`, as JDBC declares outputs, to unknown so that its type is inferred.
+    /// Resets a CALL parameter declared as `void` to `unknown`, so that its type is inferred. JDBC declares output
+    /// parameters as `void`.
     pub(crate) fn reset_void_to_unknown(&mut self, number: usize) {
         if self.is_variable
             && !self.keeps_void

@@ -8,7 +8,8 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 
 impl Analyzer<'_> {
-    /// Whether the row type `child` inherits from `parent`, or belongs to a typed table of it.
+    /// Whether the table with row type `child` inherits from the table with row type `parent`, or is a typed table of
+    /// type `parent`.
     pub(crate) fn row_descends_from(&self, child: Oid, parent: Oid) -> PgResult<bool> {
         let mut tables = vec![self.catalog.require_type(child)?.typrelid];
         let mut seen = std::collections::HashSet::new();
@@ -51,8 +52,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// The child row, if the expression is a conversion to a parent's row type. It is recognized as the only ROW of a named
-/// type that has field names.
+/// Returns the child table's row if `expr` converts it to a parent table's row type. Such a conversion is recognized by
+/// its ROW node: no other ROW has both a named type and field names.
 pub fn parent_conversion_input(expr: &Expr) -> Option<&Expr> {
     let Expr::Case { whens, otherwise, .. } = expr else { return None };
     match (&whens[..], &**otherwise) {

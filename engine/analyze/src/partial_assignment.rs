@@ -16,7 +16,7 @@ pub(crate) struct PathStep {
     /// The type being subscripted or whose field is selected. May be a domain.
     container: ColumnType,
     part: AssignedPart,
-    /// The part's type.
+    /// The type of the element, slice or field that this step selects.
     ty: ColumnType,
 }
 
@@ -170,7 +170,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether the expression is an assignment to part of a column's or larger part's previous value.
+/// Whether the expression assigns to an element, slice or field of an existing value, as opposed to replacing the whole
+/// value.
 fn is_partial_assignment(expr: &Expr) -> bool {
     match expr {
         Expr::Store(_) => true,
@@ -202,7 +203,8 @@ pub(crate) fn merge_assignments(
     Ok(merged)
 }
 
-/// Makes `inner`'s result the old value of `outer`. A domain around both is checked only once, at the end.
+/// Chains two assignments to parts of one column, so that `outer` modifies the result of `inner`. If the column is a
+/// domain, its constraints are checked only once, at the end.
 fn chain_assignments(inner: Expr, outer: Expr) -> Expr {
     match (inner, outer) {
         (Expr::Relabel { arg: inner, .. }, Expr::Relabel { arg, ty, explicit }) => {

@@ -9,30 +9,31 @@ use redoubt_functions::{Oid, types};
 /// The concrete types resolved for the ANYELEMENT and ANYCOMPATIBLE families.
 #[derive(Default)]
 struct PolymorphicTypes {
-    /// ANYELEMENT's type, 0 while unknown.
+    /// The type resolved for ANYELEMENT, or 0 if it is not known yet.
     element: Oid,
-    /// ANYARRAY's type, 0 if no argument gave one.
+    /// The type resolved for ANYARRAY, or 0 if no argument determines it.
     array: Oid,
-    /// ANYRANGE's type, 0 if no argument gave one.
+    /// The type resolved for ANYRANGE, or 0 if no argument determines it.
     range: Oid,
-    /// ANYMULTIRANGE's type, 0 if no argument gave one.
+    /// The type resolved for ANYMULTIRANGE, or 0 if no argument determines it.
     multirange: Oid,
     /// Whether any parameter is of the ANYELEMENT family.
     has_element_family: bool,
-    /// The types that ANYCOMPATIBLE must reconcile.
+    /// The argument types from which the common ANYCOMPATIBLE type is selected.
     compatible_inputs: Vec<Oid>,
     /// Whether any parameter is of the ANYCOMPATIBLE family.
     has_compatible_family: bool,
-    /// ANYCOMPATIBLE's type.
+    /// The type resolved for ANYCOMPATIBLE.
     compatible: Oid,
-    /// ANYCOMPATIBLERANGE's type, 0 if no argument gave one.
+    /// The type resolved for ANYCOMPATIBLERANGE, or 0 if no argument determines it.
     compatible_range: Oid,
-    /// ANYCOMPATIBLEMULTIRANGE's type, 0 if no argument gave one.
+    /// The type resolved for ANYCOMPATIBLEMULTIRANGE, or 0 if no argument determines it.
     compatible_multirange: Oid,
 }
 
 impl Analyzer<'_> {
-    /// Whether actual types fit declared ones (`check_generic_type_consistency`).
+    /// Whether the actual argument types are consistent with the declared polymorphic parameter types
+    /// (`check_generic_type_consistency`).
     pub(crate) fn generics_are_consistent(&self, actual: &[Oid], declared: &[Oid]) -> PgResult<bool> {
         match self.find_generics(actual, declared) {
             Ok(_) => Ok(true),

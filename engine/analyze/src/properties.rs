@@ -9,8 +9,8 @@
 //! | compute it for rows that the query filters out | not [`can_fail`] |
 //! | compute it for rows that a policy hides | [`is_leakproof`] |
 //! | test it before equal rows are grouped or deduplicated | [`respects_equality`] |
-//! | compute it before the statement's earlier rows are stored | not [`may_read_changes`] |
-//! | call it for an estimate, and ignore its error | [`Call::is_safe_to_try`] |
+//! | compute it before the statement's earlier rows are stored | not [`may_see_statement_changes`] |
+//! | call it for an estimate, and ignore its error | [`Call::is_safe_to_evaluate_early`] |
 
 mod text_casts;
 
@@ -29,8 +29,9 @@ pub use text_casts::{
 const MAX_FACTORS: usize = 32;
 
 impl Call {
-    /// Whether a non-volatile call has no side effects and cannot reach user code, as some do through views and
-    /// domains. An error in user code must not be ignored without a rollback.
+    /// Whether the call can be evaluated ahead of execution, for example for an estimate, with any error ignored. It
+    /// must not be volatile, have side effects, or reach user code, as some functions do through views and domains. An
+    /// error in user code cannot be ignored without a rollback.
     pub fn is_safe_to_try(&self) -> bool {
         !self.properties.is_volatile()
             && matches!(self.properties.effect, Effect::ReadsSettings | Effect::Independent)
@@ -73,9 +74,11 @@ pub fn is_immutable(expr: &Expr) -> bool {
     is_immutable_with(expr, &text_casts::has_immutable_io)
 }
 
-/// Like [`is_immutable`], with `is_fixed` deciding which types' text input and output count as immutable.
+/// Whether an expression is immutable. `is_fixed` decides whether a type's text input or output function counts as
+/// immutable.
 fn is_immutable_with(expr: &Expr, is_fixed: &dyn Fn(Oid, IoStep) -> bool) -> bool {
-    /// `text || anynonarray` and its reverse, which are declared stable only because some types' output functions are.
+    /// The function OIDs of `text || anynonarray` and `anynonarray || text`. They are declared stable only because some
+    /// types have stable output functions.
     const CONCATENATIONS: [Oid; 2] = [2003, 2004];
     let prints_alike = |arg: &Expr| is_fixed(arg.ty().type_oid, IoStep::Output);
     let is_fixed_call = |call: &Call| {
@@ -169,7 +172,8 @@ fn call_can_fail(call: &Call) -> bool {
     }
 }
 
-/// Counts the operands of these sums and products. Returns `None` unless each is a number of at most 2,000 digits.
+/// Counts the operands of `numeric` arithmetic, including those of nested operations. Returns `None` unless each
+/// operand is known to have at most 2,000 digits.
 fn count_bounded_operands(operands: &[Expr]) -> Option<usize> {
     let of_one = |operand: &Expr| match operand {
         Expr::Var(var) => (var.type_oid == types::NUMERIC && var.typmod >= 0).then_some(1),
@@ -211,8 +215,9 @@ pub fn equal_means_identical(ty: ColumnType, env: &dyn Env) -> bool {
     }
 }
 
-/// Whether an expression gives the same result for equal but non-identical values of `key`. This holds if it only tests
-/// the key for NULL, or passes it to calls that use the same equality according to `compares_alike`.
+/// Whether an expression gives the same result for values of `key` that are equal but not identical, such as `1.0` and
+/// `1.00`. This holds if it uses the key only in NULL tests and in calls accepted by `compares_alike`, which tests
+/// whether a call uses the same notion of equality.
 pub fn respects_equality(expr: &Expr, key: &Expr, compares_alike: &dyn Fn(&Call) -> bool) -> bool {
     fn strip_relabel(expr: &Expr) -> &Expr {
         if let Expr::Relabel { arg, .. } | Expr::Collate { arg, .. } = expr {

@@ -22,15 +22,15 @@ pub use redoubt_sql::tree::MatchKind;
 /// The type of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandType {
-    /// SELECT, VALUES, TABLE.
+    /// A SELECT, VALUES or TABLE statement.
     Select,
-    /// INSERT.
+    /// An INSERT statement.
     Insert,
-    /// UPDATE.
+    /// An UPDATE statement.
     Update,
-    /// DELETE.
+    /// A DELETE statement.
     Delete,
-    /// MERGE.
+    /// A MERGE statement.
     Merge,
 }
 
@@ -52,17 +52,17 @@ impl CommandType {
 pub struct Query {
     /// The statement type.
     pub command: CommandType,
-    /// Range table. `Var::rt` and `result_relation` index it.
+    /// The range table. `Var::rt` and `result_relation` are indexes into it.
     pub rtable: Vec<RangeTblEntry>,
-    /// FROM list and WHERE.
+    /// The FROM list and the WHERE condition.
     pub jointree: FromExpr,
     /// The output columns, including `junk` ones such as sort keys. UPDATE's assignments have `target_attno` set.
     pub target_list: Vec<TargetEntry>,
-    /// The range-table index that INSERT, UPDATE or DELETE changes.
+    /// The range-table index of the table that INSERT, UPDATE or DELETE modifies.
     pub result_relation: Option<usize>,
     /// INSERT's ON CONFLICT clause.
     pub on_conflict: Option<OnConflict>,
-    /// RETURNING columns; empty when there is none.
+    /// The RETURNING list, or empty if there is none.
     pub returning: Vec<TargetEntry>,
     /// MERGE's WHEN clauses.
     pub merge: Vec<MergeWhenClause>,
@@ -70,13 +70,13 @@ pub struct Query {
     pub view_checks: Vec<ViewCheck>,
     /// Row security checks on written rows, in the order in which they are applied.
     pub policy_checks: Vec<PolicyCheck<Expr>>,
-    /// GROUP BY items (`SortGroupClause`s over target entries), flattened.
+    /// The GROUP BY keys, each of which refers to a target entry. Grouping sets are flattened into this one list.
     pub group_by: Vec<SortGroup>,
     /// Expanded grouping sets, each a list of indexes into `group_by`; `None` for plain GROUP BY.
     pub grouping_sets: Option<Vec<Vec<usize>>>,
     /// The GROUP BY clause before expansion into grouping sets, for deparsing. Trees from earlier releases lack it.
     pub written_groups: Option<Box<OriginalGroupBy>>,
-    /// HAVING.
+    /// The HAVING condition.
     pub having: Option<Expr>,
     /// Whether the query aggregates (aggregates present, or GROUP BY, or HAVING).
     pub has_aggs: bool,
@@ -86,19 +86,19 @@ pub struct Query {
     pub has_target_srfs: bool,
     /// DISTINCT (all non-junk columns) or DISTINCT ON.
     pub distinct: Option<Distinct>,
-    /// ORDER BY.
+    /// The ORDER BY keys.
     pub sort: Vec<SortGroup>,
-    /// OFFSET, int8.
+    /// The OFFSET expression, of type `int8`.
     pub limit_offset: Option<Expr>,
-    /// LIMIT, int8; a NULL constant is LIMIT ALL.
+    /// The LIMIT expression, of type `int8`. A NULL constant means LIMIT ALL.
     pub limit_count: Option<Expr>,
-    /// FETCH FIRST ... WITH TIES.
+    /// Whether FETCH FIRST ... WITH TIES was specified.
     pub with_ties: bool,
     /// Row locking clauses such as FOR UPDATE.
     pub row_marks: Vec<RowMark>,
     /// WITH queries, in order of definition.
     pub ctes: Vec<Cte>,
-    /// UNION, INTERSECT, EXCEPT; leaves are subqueries in the range table.
+    /// The tree of UNION, INTERSECT and EXCEPT operations, if any. Its leaves are subqueries in the range table.
     pub set_operation: Option<SetOperation>,
     /// The primary key constraints on which ungrouped columns functionally depend. The query is valid only while they
     /// exist.
@@ -129,22 +129,22 @@ pub struct MergeWhenClause {
     pub condition: Option<Expr>,
     /// The action to take.
     pub command: MergeCommand,
-    /// The values that are written.
+    /// The column assignments of the INSERT or UPDATE action.
     pub assigned: Vec<TargetEntry>,
-    /// As [`Query::overriding_system`].
+    /// The OVERRIDING clause of an INSERT action: true for SYSTEM VALUE, false for USER VALUE.
     pub overriding_system: Option<bool>,
 }
 
 /// The action of a WHEN clause of MERGE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeCommand {
-    /// DO NOTHING.
+    /// Leaves the row unchanged (DO NOTHING).
     Nothing,
-    /// INSERT.
+    /// Inserts a row into the target.
     Insert,
-    /// UPDATE.
+    /// Updates the target row.
     Update,
-    /// DELETE.
+    /// Deletes the target row.
     Delete,
 }
 
@@ -155,20 +155,20 @@ pub struct RangeTblEntry {
     pub kind: RteKind,
     /// The alias, or the relation's name. Used in error messages and EXPLAIN.
     pub alias: Arc<str>,
-    /// An alias was written that equals the relation's name.
+    /// Whether the query gave the relation an alias that equals its name.
     pub repeats_name: bool,
-    /// Column aliases were written that all equal the columns' names.
+    /// Whether the query gave column aliases that all equal the columns' names.
     pub repeats_columns: bool,
     /// Column names after aliasing; dropped columns are present with an empty name.
     pub column_names: Vec<Arc<str>>,
     /// Column types, typmods and collations, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
-    /// May refer to earlier FROM items.
+    /// Whether the entry is LATERAL, and so may refer to earlier FROM items.
     pub lateral: bool,
     /// Whether this is a `security_barrier` view: outer conditions must not be evaluated on rows that it hides.
     pub security_barrier: bool,
-    /// Conditions of policies and barrier views on a table's rows. Each is tested before those after it, and before any
-    /// condition of the query that could leak a value.
+    /// The conditions that row security policies and `security_barrier` views impose on the table's rows. They are
+    /// evaluated in order, and before any condition of the query that could leak a value.
     pub security_quals: Vec<Expr>,
     /// Whether the entry is named in FROM or is the target of DML, as opposed to being added by the analyzer.
     pub in_from_clause: bool,
@@ -176,7 +176,7 @@ pub struct RangeTblEntry {
     pub required_perms: Perms,
     /// The 1-based attribute numbers of the columns read, for column privileges.
     pub selected_columns: Vec<i16>,
-    /// Attribute numbers inserted or updated.
+    /// The attribute numbers of the columns that are inserted or updated.
     pub modified_columns: Vec<i16>,
     /// For a statement that both inserts and updates, the updated columns. `modified_columns` then holds the inserted
     /// ones.
@@ -191,16 +191,17 @@ pub struct RangeTblEntry {
     pub for_invoker: bool,
     /// The table's TABLESAMPLE clause.
     pub sample: Option<Box<TableSample>>,
-    /// ONLY: exclude the rows of child tables.
+    /// Whether ONLY was specified, which excludes the rows of child tables.
     pub only: bool,
 }
 
-/// `TABLESAMPLE method (percent) [REPEATABLE (seed)]`. Its expressions read no columns.
+/// A `TABLESAMPLE method (percent) [REPEATABLE (seed)]` clause. Its expressions cannot refer to columns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableSample {
-    /// How rows are chosen.
+    /// The sampling method.
     pub method: SampleMethod,
-    /// The percentage, `float4`, or the number of rows, `int8`; with REPEATABLE the seed, `float8`.
+    /// The method's argument, which is a percentage (`float4`) or a row count (`int8`), followed by the REPEATABLE seed
+    /// (`float8`) if there is one.
     pub args: Vec<Expr>,
 }
 
@@ -229,24 +230,24 @@ impl SampleMethod {
 /// A column's type, type modifier and collation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColumnType {
-    /// `pg_type.oid`.
+    /// The OID of the column's type.
     pub type_oid: Oid,
-    /// Type modifier, -1 if none.
+    /// The type modifier, or -1 if there is none.
     pub typmod: i32,
-    /// Collation, 0 if the type has none.
+    /// The OID of the collation, or 0 if the type is not collatable.
     pub collation: Oid,
 }
 
 /// The kind of a range-table entry.
 #[derive(Clone, Debug)]
 pub enum RteKind {
-    /// A table, catalog or sequence; column n is attribute n+1.
+    /// A table, catalog or sequence. The column at index n has attribute number n+1.
     Relation {
-        /// `pg_class.oid`.
+        /// The relation's OID.
         relid: Oid,
-        /// `pg_class.relkind`.
+        /// The kind of relation, as in `pg_class.relkind`.
         relkind: char,
-        /// The descriptor at analysis time.
+        /// The relation's tuple descriptor at analysis time.
         desc: TupleDesc,
     },
     /// A subquery in FROM, a view, or a leaf of a set operation.
@@ -254,27 +255,27 @@ pub enum RteKind {
     /// A JOIN; its columns are expressions over the two sides (merged USING columns are
     /// COALESCEs for full joins). Vars never point at joins: the analyzer expands them.
     Join,
-    /// Functions in FROM; several for ROWS FROM.
+    /// A function call in FROM, or several calls for ROWS FROM.
     Function {
-        /// The calls, each with the columns it yields.
+        /// The function calls, each with its result columns.
         functions: Vec<RangeFunction>,
-        /// WITH ORDINALITY adds an int8 column at the end.
+        /// Whether WITH ORDINALITY adds an `int8` column at the end.
         with_ordinality: bool,
     },
-    /// VALUES lists.
+    /// The rows of a VALUES list.
     Values(Vec<Vec<Expr>>),
     /// A reference to a WITH query.
     Cte {
         /// The CTE's name.
         name: Arc<str>,
-        /// How many query levels up it is defined.
+        /// The number of query levels above this one at which the CTE is defined.
         levels_up: usize,
-        /// Index in that level's `ctes`.
+        /// The CTE's index in the `ctes` of the query that defines it.
         index: usize,
-        /// Inside its own recursive term: reads the working table.
+        /// Whether the reference is in the CTE's recursive term, and so reads the working table.
         self_reference: bool,
-        /// The outer references of the CTE's query. Empty until the planner moves the definition out of the tree; after
-        /// that, only this field shows that the reference depends on an outer row.
+        /// The outer-query values that the CTE's query refers to. The planner fills this in when it moves the CTE's
+        /// definition out of the tree, so that the dependency on the outer row stays visible.
         outer: Vec<Expr>,
     },
     /// The `excluded` row of ON CONFLICT DO UPDATE.
@@ -286,9 +287,9 @@ pub enum RteKind {
 /// One function of a FROM item.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RangeFunction {
-    /// The call.
+    /// The function call expression.
     pub call: Expr,
-    /// The columns it contributes.
+    /// The function's result columns.
     pub columns: Vec<ColumnType>,
 }
 
@@ -297,13 +298,13 @@ pub struct RangeFunction {
 pub struct Perms(pub u32);
 
 impl Perms {
-    /// INSERT.
+    /// The INSERT privilege.
     pub const INSERT: Perms = Perms(1);
-    /// SELECT.
+    /// The SELECT privilege.
     pub const SELECT: Perms = Perms(1 << 1);
-    /// UPDATE (also needed by FOR UPDATE).
+    /// The UPDATE privilege, which FOR UPDATE also requires.
     pub const UPDATE: Perms = Perms(1 << 2);
-    /// DELETE.
+    /// The DELETE privilege.
     pub const DELETE: Perms = Perms(1 << 3);
     /// The union of both privilege sets.
     pub fn union(self, other: Perms) -> Perms {
@@ -315,31 +316,31 @@ impl Perms {
     }
 }
 
-/// FROM list plus WHERE.
+/// A query's FROM list and WHERE condition.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FromExpr {
-    /// Comma-separated items; an inner join of them all.
+    /// The comma-separated FROM items, which are combined as an inner join.
     pub items: Vec<FromItem>,
-    /// WHERE.
+    /// The WHERE condition.
     pub quals: Option<Expr>,
 }
 
 /// One item of FROM.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FromItem {
-    /// A range-table entry by itself.
+    /// A single range-table entry, by index.
     Rte(usize),
     /// A join of two items.
     Join {
         /// The join type.
         kind: JoinKind,
-        /// Left side.
+        /// The left input of the join.
         left: Box<FromItem>,
-        /// Right side.
+        /// The right input of the join.
         right: Box<FromItem>,
-        /// ON (USING and NATURAL are turned into it).
+        /// The join condition. USING and NATURAL are converted to such a condition.
         quals: Option<Expr>,
-        /// The join's own range-table entry, for its alias.
+        /// The index of the join's range-table entry, which holds its alias.
         rt: usize,
         /// The columns that USING or NATURAL compared, for printing the join; `quals` compares them.
         using: Vec<Arc<str>>,
@@ -349,28 +350,30 @@ pub enum FromItem {
 /// Join types in the query tree. Semi and anti joins exist only in the planner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinKind {
-    /// INNER (CROSS too).
+    /// An inner join or a cross join.
     Inner,
-    /// LEFT OUTER.
+    /// A left outer join.
     Left,
-    /// RIGHT OUTER.
+    /// A right outer join.
     Right,
-    /// FULL OUTER.
+    /// A full outer join.
     Full,
 }
 
 /// An output column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TargetEntry {
-    /// The value.
+    /// The expression that computes the column.
     pub expr: Expr,
     /// Column name shown to the client.
     pub name: Arc<str>,
     /// Whether the entry is omitted from the output, being only a sort or grouping key.
     pub junk: bool,
-    /// INSERT, UPDATE, ON CONFLICT: the attribute number assigned (1-based); 0 otherwise.
+    /// The 1-based attribute number of the column that INSERT, UPDATE or ON CONFLICT assigns to, or 0 if this is not an
+    /// assignment.
     pub target_attno: i16,
-    /// Origin for RowDescription: table oid and attribute number, 0 if not a plain column.
+    /// The OID and attribute number of the source table column, as reported in RowDescription. Both are 0 if the value
+    /// is not a plain column.
     pub origin: (Oid, i16),
 }
 
@@ -379,29 +382,29 @@ pub struct TargetEntry {
 pub struct SortGroup {
     /// Index into the target list.
     pub target: usize,
-    /// Descending.
+    /// Whether the sort order is descending.
     pub descending: bool,
-    /// NULLs before all other values.
+    /// Whether NULLs sort before all other values.
     pub nulls_first: bool,
-    /// The ordering operator (`<` or `>` of the type's default btree opclass, or USING's).
+    /// The ordering operator: the one given with USING, or else `<` or `>` of the type's default B-tree operator class.
     pub sort_operator: Oid,
     /// The equality operator that matches `sort_operator`.
     pub eq_operator: Oid,
 }
 
-/// DISTINCT.
+/// The DISTINCT clause of a SELECT.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Distinct {
-    /// SELECT DISTINCT: over these keys (all visible columns).
+    /// Plain SELECT DISTINCT. The keys are all non-junk output columns.
     All(Vec<SortGroup>),
-    /// SELECT DISTINCT ON (...).
+    /// SELECT DISTINCT ON (...), with its keys.
     On(Vec<SortGroup>),
 }
 
 /// One FOR UPDATE/SHARE clause applied to one relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowMark {
-    /// Range-table index.
+    /// The range-table index of the relation whose rows are locked.
     pub rt: usize,
     /// The lock strength.
     pub strength: LockStrength,
@@ -412,13 +415,13 @@ pub struct RowMark {
 /// Row lock strengths, weakest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockStrength {
-    /// FOR KEY SHARE.
+    /// The lock taken by FOR KEY SHARE.
     KeyShare,
-    /// FOR SHARE.
+    /// The lock taken by FOR SHARE.
     Share,
-    /// FOR NO KEY UPDATE.
+    /// The lock taken by FOR NO KEY UPDATE.
     NoKeyUpdate,
-    /// FOR UPDATE.
+    /// The lock taken by FOR UPDATE.
     Update,
 }
 
@@ -427,9 +430,9 @@ pub enum LockStrength {
 pub enum LockWait {
     /// Waits for the lock.
     Block,
-    /// NOWAIT: fails with 55P03.
+    /// Fails with SQLSTATE 55P03 instead of waiting (NOWAIT).
     Error,
-    /// SKIP LOCKED.
+    /// Skips the row (SKIP LOCKED).
     Skip,
 }
 
@@ -446,7 +449,7 @@ pub struct Cte {
     pub materialized: Option<bool>,
     /// Number of references to the CTE.
     pub references: usize,
-    /// Column names.
+    /// The names of the CTE's output columns.
     pub column_names: Vec<Arc<str>>,
     /// Column types, parallel to `column_names`.
     pub columns: Vec<ColumnType>,
@@ -461,35 +464,35 @@ pub struct Cte {
 pub enum SetOperation {
     /// A subquery in the range table.
     Leaf(usize),
-    /// An operation of two trees.
+    /// A set operation on two subtrees.
     Node {
         /// The set operator.
         op: SetOp,
-        /// ALL.
+        /// Whether ALL was specified, so that duplicates are kept.
         all: bool,
-        /// Left input.
+        /// The left operand.
         left: Box<SetOperation>,
-        /// Right input.
+        /// The right operand.
         right: Box<SetOperation>,
-        /// Result columns.
+        /// The types of the result columns.
         columns: Vec<ColumnType>,
         /// Grouping keys over the result columns (`target` is the column's index); empty for ALL unions.
         keys: Vec<SortGroup>,
     },
 }
 
-/// Set operations.
+/// A set operator: UNION, INTERSECT or EXCEPT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetOp {
-    /// UNION.
+    /// The UNION operator.
     Union,
-    /// INTERSECT.
+    /// The INTERSECT operator.
     Intersect,
-    /// EXCEPT.
+    /// The EXCEPT operator.
     Except,
 }
 
-/// ON CONFLICT.
+/// The ON CONFLICT clause of an INSERT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OnConflict {
     /// The conflict target, kept until the rewriter has chosen the arbiter indexes.
@@ -498,11 +501,11 @@ pub struct OnConflict {
     pub arbiter_indexes: Vec<Oid>,
     /// DO UPDATE's assignments (`target_attno` set); empty for DO NOTHING.
     pub set: Vec<TargetEntry>,
-    /// DO UPDATE (true) or DO NOTHING (false).
+    /// Whether the action is DO UPDATE rather than DO NOTHING.
     pub do_update: bool,
-    /// DO UPDATE's WHERE.
+    /// The WHERE condition of DO UPDATE.
     pub where_clause: Option<Expr>,
-    /// The range-table index of `excluded`.
+    /// The range-table index of the `excluded` pseudo-relation.
     pub excluded_rt: Option<usize>,
 }
 

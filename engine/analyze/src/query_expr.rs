@@ -4,194 +4,196 @@ use crate::query::{ColumnType, Query};
 use redoubt_functions::{Datum, Oid, ScalarFn};
 use std::sync::Arc;
 
-/// A typed expression. `ty()` gives its type; nothing in it is resolved by name.
+/// An analyzed expression, in which all names have been resolved. `ty()` returns its type.
 #[derive(Clone, Debug)]
 pub enum Expr {
     /// A constant.
     Const {
-        /// The value, of exactly this type.
+        /// The constant's value, which has exactly the type `ty`.
         value: Datum,
         /// The constant's type.
         ty: ColumnType,
     },
     /// A column of a range-table entry.
     Var(Var),
-    /// `$n` of a prepared statement (1-based).
+    /// A parameter `$n` of a prepared statement.
     Param {
-        /// Parameter number.
+        /// The 1-based parameter number.
         number: usize,
-        /// Parameter type.
+        /// The parameter's type.
         ty: ColumnType,
     },
     /// A call of a function, operator or cast function: they differ only in how EXPLAIN and
     /// pg_get_viewdef print them.
     Call(Box<Call>),
-    /// A binary-compatible cast: same datum, other type label.
+    /// A cast between binary-compatible types, which changes the type but not the datum.
     Relabel {
-        /// Argument.
+        /// The expression being cast.
         arg: Box<Expr>,
-        /// Result type.
+        /// The type being cast to.
         ty: ColumnType,
         /// Whether the cast was written explicitly.
         explicit: bool,
     },
     /// A cast through the types' text output and input functions.
     CoerceViaIo {
-        /// Argument.
+        /// The expression being cast.
         arg: Box<Expr>,
-        /// Result type.
+        /// The type being cast to.
         ty: ColumnType,
         /// Whether the cast was written explicitly.
         explicit: bool,
     },
     /// An element-wise cast of an array; `element` has a `CaseTest` in place of the element.
     ArrayCoerce {
-        /// Argument.
+        /// The array being cast.
         arg: Box<Expr>,
-        /// Cast applied to each element.
+        /// The cast applied to each element.
         element: Box<Expr>,
-        /// Result type.
+        /// The array type being cast to.
         ty: ColumnType,
     },
     /// AND of two or more operands.
     And(Vec<Expr>),
     /// OR of two or more operands.
     Or(Vec<Expr>),
-    /// NOT.
+    /// The logical negation (NOT) of the operand.
     Not(Box<Expr>),
     /// IS [NOT] NULL. On a composite value it tests all fields, as in PostgreSQL.
     IsNull {
-        /// Argument.
+        /// The expression being tested.
         arg: Box<Expr>,
-        /// IS NOT NULL.
+        /// Whether the test is IS NOT NULL rather than IS NULL.
         negated: bool,
-        /// The argument is a composite value.
+        /// Whether the argument is a composite value, whose fields are tested.
         row: bool,
     },
-    /// IS [NOT] TRUE/FALSE/UNKNOWN.
+    /// An IS [NOT] TRUE, FALSE or UNKNOWN test.
     BooleanTest {
-        /// Argument.
+        /// The expression being tested.
         arg: Box<Expr>,
-        /// `None` is UNKNOWN.
+        /// The truth value tested for, or `None` for UNKNOWN.
         value: Option<bool>,
-        /// IS NOT.
+        /// Whether the test is IS NOT rather than IS.
         negated: bool,
     },
-    /// IS [NOT] DISTINCT FROM, by an equality operator.
+    /// An IS [NOT] DISTINCT FROM test, implemented with an equality operator.
     Distinct {
-        /// The equality call.
+        /// The call of the equality operator on the two operands.
         equality: Box<Call>,
-        /// IS NOT DISTINCT FROM.
+        /// Whether the test is IS NOT DISTINCT FROM rather than IS DISTINCT FROM.
         negated: bool,
     },
-    /// NULLIF by an equality operator.
+    /// A NULLIF expression, implemented with an equality operator.
     NullIf {
-        /// The equality call.
+        /// The call of the equality operator on the two operands.
         equality: Box<Call>,
-        /// Result type (of the first argument).
+        /// The result type, which is that of the first argument.
         ty: ColumnType,
     },
-    /// CASE. With `arg`, each WHEN compares a `CaseTest` with its value.
+    /// A CASE expression. If it has an `arg`, each WHEN condition compares a `CaseTest` placeholder for `arg` with a
+    /// value.
     Case {
         /// The argument of a simple CASE.
         arg: Option<Box<Expr>>,
-        /// Condition and result.
+        /// The condition and result of each WHEN clause.
         whens: Vec<(Expr, Expr)>,
-        /// ELSE (a NULL constant if absent).
+        /// The ELSE result, or a NULL constant if there is no ELSE.
         otherwise: Box<Expr>,
-        /// Result type.
+        /// The type of the result.
         ty: ColumnType,
     },
-    /// The value under test inside CASE or an array element cast.
+    /// A placeholder for the value being tested in a simple CASE, or for the current element in an array cast.
     CaseTest(ColumnType),
     /// A computed column of a subquery below an outer join. Only the planner creates these.
     Placeholder {
-        /// True where the join has a row of the subquery, else NULL.
+        /// An expression that is true if the outer join found a row of the subquery, and NULL otherwise.
         presence: Box<Expr>,
-        /// The value when the row is present. Otherwise it must not be evaluated, and the result is NULL.
+        /// The column's value if the subquery has a row. Otherwise it must not be evaluated, and the result is NULL.
         value: Box<Expr>,
     },
-    /// COALESCE.
+    /// A COALESCE expression.
     Coalesce {
-        /// Arguments.
+        /// The arguments, of which the first non-NULL one is the result.
         args: Vec<Expr>,
-        /// Result type.
+        /// The type of the result.
         ty: ColumnType,
     },
-    /// GREATEST or LEAST.
+    /// A GREATEST or LEAST expression.
     MinMax {
-        /// GREATEST.
+        /// Whether this is GREATEST rather than LEAST.
         greatest: bool,
-        /// Arguments.
+        /// The values to compare.
         args: Vec<Expr>,
-        /// Result type.
+        /// The type of the result.
         ty: ColumnType,
     },
-    /// `left op ANY|ALL (array)`; long IN lists of constants become this.
+    /// A `left op ANY|ALL (array)` comparison. Long IN lists of constants are converted to this form.
     ScalarArrayOp {
         /// The element operator; its arguments are the scalar and the array.
         call: Box<Call>,
-        /// ANY (true) or ALL.
+        /// Whether this is ANY rather than ALL.
         any: bool,
     },
-    /// ARRAY[...].
+    /// An `ARRAY[...]` constructor.
     Array {
-        /// Elements (arrays themselves if `multidim`).
+        /// The array's elements. If `multidim` is set, they are arrays themselves.
         elements: Vec<Expr>,
-        /// Element type.
+        /// The OID of the element type.
         element_type: Oid,
-        /// Elements are sub-arrays.
+        /// Whether the elements are sub-arrays.
         multidim: bool,
-        /// Result type.
+        /// The type of the constructed array.
         ty: ColumnType,
     },
-    /// ROW(...).
+    /// A `ROW(...)` constructor.
     Row {
-        /// Fields.
+        /// The values of the row's fields.
         fields: Vec<Expr>,
-        /// RECORD or a named composite.
+        /// The row's type: RECORD or a named composite type.
         ty: ColumnType,
         /// The field names of a RECORD, if they are not `f1`, `f2` and so on.
         names: Vec<Arc<str>>,
     },
     /// Row-wise comparison `(a, b) < (c, d)`.
     RowCompare {
-        /// Per column: the operator call over both sides (`<` family), most significant first.
+        /// The ordering comparison of each pair of fields, most significant first.
         calls: Vec<Call>,
-        /// Per column: the equality call.
+        /// The equality comparison of each pair of fields.
         equalities: Vec<Call>,
         /// The comparison operator.
         op: RowCompareOp,
     },
-    /// Field of a composite value.
+    /// The selection of one field from a composite value.
     FieldSelect {
-        /// The field's name at analysis time. The field names of a `record` are not in any catalog.
+        /// The field's name at analysis time. It is kept here because the field names of a `record` are not in any
+        /// catalog.
         name: Arc<str>,
-        /// Composite argument.
+        /// The composite value.
         arg: Box<Expr>,
-        /// Attribute number, 1-based.
+        /// The field's 1-based attribute number.
         field: i16,
-        /// Result type.
+        /// The field's type.
         ty: ColumnType,
     },
-    /// `a[i]`, `a[i:j]`.
+    /// A subscript `a[i]` or a slice `a[i:j]`.
     Subscript {
-        /// Container.
+        /// The array or other container being subscripted.
         arg: Box<Expr>,
-        /// Per dimension: lower (slices only) and upper.
+        /// The lower and upper subscript of each dimension. Only slices have a lower one.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
         /// Whether the subscripts select a slice.
         slice: bool,
-        /// Result type.
+        /// The type of the result.
         ty: ColumnType,
     },
     /// A value with one part replaced: the result of assigning to an element or field of a column.
     Store(Box<PartialAssignment>),
     /// An aggregate call; its argument expressions see the rows below the aggregation.
     Aggregate(Box<Aggregate>),
-    /// GROUPING(...).
+    /// A `GROUPING(...)` call.
     Grouping {
-        /// Indexes into `group_by`.
+        /// The call's arguments, as indexes into the query's `group_by`.
         keys: Vec<usize>,
         /// Number of query levels up to the GROUP BY that the call refers to.
         levels_up: usize,
@@ -202,18 +204,18 @@ pub enum Expr {
     SubLink(Box<SubLink>),
     /// An SQL value function (CURRENT_DATE, CURRENT_USER, ...).
     SqlValue {
-        /// The function.
+        /// Which SQL value function this is.
         function: SqlValueFunction,
-        /// Type and typmod.
+        /// The result type and its modifier.
         ty: ColumnType,
     },
     /// DEFAULT in VALUES of an INSERT, before it is replaced by the column's default.
     SetToDefault(ColumnType),
-    /// `expr COLLATE x`.
+    /// An `expr COLLATE collation` clause.
     Collate {
-        /// Argument.
+        /// The expression that the collation applies to.
         arg: Box<Expr>,
-        /// Collation.
+        /// The OID of the collation.
         collation: Oid,
         /// Source position of the COLLATE clause.
         position: Position,
@@ -227,36 +229,37 @@ pub struct PartialAssignment {
     pub old: Expr,
     /// The part being replaced.
     pub part: AssignedPart,
-    /// The new value of the part. If this is itself a store, a `CaseTest` in it represents the part's old value.
+    /// The new value of the part. If this is a nested partial assignment, a `CaseTest` in it represents the part's old
+    /// value.
     pub new: Expr,
     /// Type of the whole value.
     pub ty: ColumnType,
 }
 
-/// A part of a value.
+/// The field, element or slice of a value that an assignment replaces.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AssignedPart {
     /// A field, by attribute number.
     Field(i16),
     /// An element or a slice, as in [`Expr::Subscript`].
     Subscript {
-        /// Per dimension: lower (slices only) and upper.
+        /// The lower and upper subscript of each dimension. Only slices have a lower one.
         indexes: Vec<(Option<Expr>, Option<Expr>)>,
         /// Whether the subscripts select a slice.
         slice: bool,
     },
 }
 
-/// Row comparison operators that are not plain conjunctions.
+/// The operator of an ordered row comparison. Row `=` and `<>` are expanded to per-field comparisons instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowCompareOp {
-    /// `<`
+    /// The `<` operator.
     Less,
-    /// `<=`
+    /// The `<=` operator.
     LessEqual,
-    /// `>=`
+    /// The `>=` operator.
     GreaterEqual,
-    /// `>`
+    /// The `>` operator.
     Greater,
 }
 
@@ -265,7 +268,7 @@ pub enum RowCompareOp {
 pub struct Position(Option<u32>);
 
 impl Position {
-    /// A byte offset.
+    /// Creates a position from a byte offset in the statement's text.
     pub fn at(offset: usize) -> Position {
         Position(u32::try_from(offset).ok())
     }
@@ -298,16 +301,17 @@ pub struct EvaluationId(pub u32);
 pub struct Var {
     /// Index into the range table of the query `levels_up` levels up.
     pub rt: usize,
-    /// 1-based column; 0 is the whole row; negative are system columns (-1 ctid, -2 xmin,
-    /// -3 cmin, -4 xmax, -5 cmax, -6 tableoid) and the planner's presence. [`Var::kind`] tells them apart.
+    /// The attribute number: 1-based for a user column, 0 for the whole row, and negative for a system column (-1 ctid,
+    /// -2 xmin, -3 cmin, -4 xmax, -5 cmax, -6 tableoid) or for the planner's pseudo-column that shows whether an outer
+    /// join found a row. [`Var::kind`] classifies it.
     pub attno: i16,
-    /// `pg_type.oid`.
+    /// The OID of the column's type.
     pub type_oid: Oid,
-    /// Type modifier.
+    /// The column's type modifier.
     pub typmod: i32,
-    /// Collation.
+    /// The OID of the column's collation.
     pub collation: Oid,
-    /// 0 for this query.
+    /// The number of query levels above the current one at which the relation appears; 0 for the current query.
     pub levels_up: usize,
     /// Source position, for errors that are detected later.
     pub position: Position,
@@ -316,28 +320,28 @@ pub struct Var {
 /// A function call, with everything needed to execute it.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// `pg_proc.oid`.
+    /// The function's OID in `pg_proc`.
     pub proc_oid: Oid,
     /// The built-in implementation. If `None`, the executor runs a language handler or reports 0A000.
     pub function: Option<ScalarFn>,
-    /// `pg_proc.proname`, for messages and EXPLAIN.
+    /// The function's name, for messages and EXPLAIN.
     pub name: Arc<str>,
     /// Whether any NULL argument makes the result NULL.
     pub strict: bool,
     /// The function's properties, such as volatility and side effects.
     pub properties: crate::properties::Properties,
-    /// Returns a set.
+    /// Whether the function returns a set.
     pub returns_set: bool,
     /// Whether the last argument is the array of a VARIADIC parameter, either written with the keyword or built from
     /// the arguments. Functions with VARIADIC "any" need this flag.
     pub variadic: bool,
     /// Arguments, coerced to the declared types; defaults and VARIADIC arrays filled in.
     pub args: Vec<Expr>,
-    /// Actual argument types.
+    /// The types of the actual arguments.
     pub arg_types: Vec<Oid>,
-    /// Result type.
+    /// The call's result type.
     pub ty: ColumnType,
-    /// Collation the function should use.
+    /// The collation that the function should use.
     pub input_collation: Oid,
     /// The syntax in which the call was written.
     pub form: CallForm,
@@ -348,17 +352,18 @@ pub struct Call {
 /// How a call was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallForm {
-    /// `f(x)`.
+    /// Ordinary function-call syntax, such as `f(x)`.
     Function,
-    /// SQL's own syntax: EXTRACT, OVERLAY, AT TIME ZONE and the like.
+    /// Special SQL syntax, such as EXTRACT, OVERLAY or AT TIME ZONE.
     SqlSyntax,
-    /// `f(1, b => 2)`: for each argument as written, its index in `args` and its name.
+    /// A call with named or defaulted arguments, such as `f(1, b => 2)`. Holds the index in `args` and the name of each
+    /// written argument.
     Named(Arc<[(usize, Option<Arc<str>>)]>),
     /// `a op b` or `op a`, with the operator's oid and name.
     Operator {
-        /// `pg_operator.oid`.
+        /// The operator's OID in `pg_operator`.
         oid: Oid,
-        /// Symbol.
+        /// The operator's symbol, such as `+`.
         symbol: Arc<str>,
     },
     /// An explicit cast.
@@ -370,75 +375,76 @@ pub enum CallForm {
 /// An aggregate call.
 #[derive(Clone, Debug)]
 pub struct Aggregate {
-    /// A unique ID if the call has a volatile argument.
+    /// A unique ID if the call has a volatile argument, so that it is not merged with an identical call.
     pub identity: EvaluationId,
     /// `pg_proc.oid` of the aggregate.
     pub proc_oid: Oid,
-    /// Name.
+    /// The aggregate function's name.
     pub name: Arc<str>,
     /// Arguments (direct arguments of ordered-set aggregates first).
     pub args: Vec<Expr>,
-    /// Number of direct arguments.
+    /// The number of direct arguments of an ordered-set aggregate.
     pub direct_args: usize,
-    /// Actual argument types.
+    /// The types of the actual arguments.
     pub arg_types: Vec<Oid>,
-    /// `count(*)`.
+    /// Whether the argument list is `*`, as in `count(*)`.
     pub star: bool,
-    /// DISTINCT.
+    /// Whether DISTINCT was specified.
     pub distinct: bool,
-    /// ORDER BY inside the call.
+    /// The ORDER BY keys inside the call.
     pub order_by: Vec<OrderKey>,
-    /// FILTER.
+    /// The FILTER condition.
     pub filter: Option<Expr>,
-    /// Result type.
+    /// The type of the result.
     pub ty: ColumnType,
-    /// Collation for its transition function.
+    /// The collation that the aggregate's transition function should use.
     pub input_collation: Oid,
-    /// The query level it aggregates at.
+    /// The number of query levels above the current one at which the aggregation happens.
     pub levels_up: usize,
     /// Byte offset of the call in the statement.
     pub position: Option<usize>,
 }
 
-/// A sort key that is an expression by itself.
+/// A sort key that holds its expression directly, instead of referring to a target entry.
 #[derive(Clone, Debug)]
 pub struct OrderKey {
-    /// Value.
+    /// The expression to sort by.
     pub expr: Expr,
-    /// Descending.
+    /// Whether the sort order is descending.
     pub descending: bool,
-    /// NULLs first.
+    /// Whether NULLs sort before all other values.
     pub nulls_first: bool,
-    /// Ordering operator.
+    /// The OID of the ordering operator.
     pub sort_operator: Oid,
-    /// Equality operator.
+    /// The OID of the equality operator.
     pub eq_operator: Oid,
 }
 
 /// A window function call.
 #[derive(Clone, Debug)]
 pub struct WindowFunc {
-    /// A unique ID if the call has a volatile argument, and otherwise the ID of its query level.
+    /// The ID that decides whether identical calls share one evaluation. It is unique if the call has a volatile
+    /// argument, and otherwise the same for all window calls of the query level.
     pub identity: EvaluationId,
-    /// `pg_proc.oid`.
+    /// The function's OID in `pg_proc`.
     pub proc_oid: Oid,
-    /// Name.
+    /// The window function's name.
     pub name: Arc<str>,
-    /// Arguments.
+    /// The window function's arguments.
     pub args: Vec<Expr>,
-    /// Actual argument types.
+    /// The types of the actual arguments.
     pub arg_types: Vec<Oid>,
-    /// FILTER (aggregates only).
+    /// The FILTER condition, which only an aggregate can have.
     pub filter: Option<Expr>,
-    /// An aggregate used as a window function.
+    /// Whether the function is an aggregate used as a window function.
     pub is_aggregate: bool,
-    /// `count(*)`.
+    /// Whether the argument list is `*`, as in `count(*)`.
     pub star: bool,
     /// Index into `Query::windows`.
     pub window: usize,
-    /// Result type.
+    /// The type of the result.
     pub ty: ColumnType,
-    /// Collation.
+    /// The collation that the function should use.
     pub input_collation: Oid,
     /// Byte offset of the call in the statement.
     pub position: Option<usize>,
@@ -447,46 +453,46 @@ pub struct WindowFunc {
 /// A subquery in an expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubLink {
-    /// Identifies the subquery in the statement that this node is, or is a copy of.
+    /// Identifies the subquery within its statement. Copies of this node keep the same ID.
     pub identity: EvaluationId,
     /// The kind of subquery expression.
     pub kind: SubLinkKind,
     /// The subquery; `Var`s with `levels_up` > 0 make it correlated.
     pub query: Query,
-    /// For ANY and ALL, one comparison per output column, between the left expression and a placeholder for the column.
-    /// The placeholder is not an `Expr::Param`; see [`SubLinkTest`].
+    /// For ANY and ALL, the comparison of the left-hand expression with each of the subquery's output columns; see
+    /// [`SubLinkTest`].
     pub tests: Vec<SubLinkTest>,
-    /// Result type: bool, or the scalar's, or the array's.
+    /// The result type: boolean for a test, and otherwise the type of the scalar or array result.
     pub ty: ColumnType,
-    /// In `SET (a, b) = (SELECT ...)`, each column has its own copy of the subquery, and the copies are executed as
-    /// one. Copies that belong together have the same value here.
+    /// Identifies the `SET (a, b) = (SELECT ...)` assignment that this subquery belongs to, if any. Each assigned
+    /// column has a copy of the subquery, and copies with the same value here are executed only once.
     pub assignment: Option<usize>,
 }
 
 /// One column comparison of `x op ANY (SELECT ...)`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubLinkTest {
-    /// The left expression, coerced.
+    /// The left-hand expression, coerced to the operator's input type.
     pub left: Expr,
-    /// The comparison; its second argument is a `CaseTest` that stands for the subquery's column
-    /// (coerced inside the call's argument if need be), its first is `left`.
+    /// The call of the comparison operator. Its first argument is `left`. Its second is a `CaseTest` placeholder for
+    /// the subquery's column, wrapped in a cast if necessary.
     pub call: Call,
 }
 
 /// The kind of subquery expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubLinkKind {
-    /// EXISTS (...).
+    /// An `EXISTS (...)` test.
     Exists,
-    /// `x op ANY (...)`, IN.
+    /// An `x op ANY (...)` or IN test.
     Any,
-    /// `x op ALL (...)`, NOT IN.
+    /// An `x op ALL (...)` or NOT IN test.
     All,
     /// A scalar subquery.
     Expr,
-    /// ARRAY(...).
+    /// An `ARRAY(SELECT ...)` constructor.
     Array,
-    /// `(a, b) = (SELECT ...)`: one row, compared by `tests`.
+    /// A comparison with a single-row subquery, such as `(a, b) = (SELECT ...)`.
     RowCompare,
 }
 

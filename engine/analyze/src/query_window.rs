@@ -3,36 +3,37 @@
 use crate::query::{Expr, SortGroup};
 use std::sync::Arc;
 
-/// OVER (...) or a WINDOW clause.
+/// A window definition, from an OVER (...) or WINDOW clause.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WindowClause {
-    /// Conditions set by the planner that end a partition as soon as they fail. Each is paired with the target entry
-    /// that its single column refers to.
+    /// Conditions on window function results, added by the planner. Once one is false, the rest of the partition is
+    /// skipped. Each is paired with the index of the target entry that it tests.
     pub run_conditions: Vec<(usize, Expr)>,
-    /// Name, if given.
+    /// The window's name, if it has one.
     pub name: Option<Arc<str>>,
-    /// The named window that this one is based on, for deparsing. The keys below include those of the base window.
+    /// The named window that this one is based on, for deparsing. `partition_by` and `order_by` already include that
+    /// window's keys.
     pub base: Option<Arc<str>>,
     /// Whether ORDER BY is inherited from `base`.
     pub copies_order: bool,
-    /// PARTITION BY.
+    /// The PARTITION BY keys.
     pub partition_by: Vec<SortGroup>,
-    /// ORDER BY.
+    /// The ORDER BY keys.
     pub order_by: Vec<SortGroup>,
-    /// Frame.
+    /// The window's frame clause.
     pub frame: WindowFrame,
 }
 
 /// A window frame.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WindowFrame {
-    /// ROWS, RANGE or GROUPS.
+    /// Whether the frame is measured in ROWS, RANGE or GROUPS.
     pub mode: FrameMode,
     /// The frame's start bound.
     pub start: FrameBound,
     /// The frame's end bound.
     pub end: FrameBound,
-    /// EXCLUDE.
+    /// The frame's EXCLUDE option.
     pub exclude: FrameExclude,
     /// Whether the frame was written without BETWEEN.
     pub omits_end: bool,
@@ -53,38 +54,38 @@ impl WindowFrame {
 /// The unit of a frame's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameMode {
-    /// ROWS.
+    /// ROWS mode: offsets count rows.
     Rows,
-    /// RANGE.
+    /// RANGE mode: offsets are differences in the sort key's value.
     Range,
-    /// GROUPS.
+    /// GROUPS mode: offsets count peer groups.
     Groups,
 }
 
 /// One end of a frame.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FrameBound {
-    /// UNBOUNDED PRECEDING.
+    /// The first row of the partition (UNBOUNDED PRECEDING).
     UnboundedPreceding,
-    /// n PRECEDING.
+    /// An offset before the current row (`n PRECEDING`).
     Preceding(Box<Expr>),
-    /// CURRENT ROW.
+    /// The CURRENT ROW bound.
     CurrentRow,
-    /// n FOLLOWING.
+    /// An offset after the current row (`n FOLLOWING`).
     Following(Box<Expr>),
-    /// UNBOUNDED FOLLOWING.
+    /// The last row of the partition (UNBOUNDED FOLLOWING).
     UnboundedFollowing,
 }
 
-/// EXCLUDE of a frame.
+/// The EXCLUDE option of a window frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameExclude {
-    /// NO OTHERS.
+    /// Excludes no rows (EXCLUDE NO OTHERS).
     NoOthers,
-    /// CURRENT ROW.
+    /// Excludes the current row (EXCLUDE CURRENT ROW).
     CurrentRow,
-    /// GROUP.
+    /// Excludes the current row and its peers (EXCLUDE GROUP).
     Group,
-    /// TIES.
+    /// Excludes the current row's peers, but not the row itself (EXCLUDE TIES).
     Ties,
 }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 /// Field names and types.
 pub(crate) type FieldList = Vec<(Arc<str>, ColumnType)>;
 
-/// The query that contains an expression: an analyzer level, plus a possibly empty chain of analyzed subqueries nested
-/// in it, innermost last.
+/// Locates the query that contains an expression. It consists of one of the analyzer's query levels and a possibly
+/// empty chain of already analyzed subqueries nested in it, innermost last.
 #[derive(Clone)]
 struct QueryLocation<'q> {
     queries: Vec<&'q Query>,
-    /// The analyzer level, counted from the innermost.
+    /// The analyzer's query level, counted outward from the innermost one.
     levels_up: usize,
 }
 

@@ -12,7 +12,7 @@ use redoubt_version::is_built_in;
 pub struct References {
     /// Attribute numbers of the table's columns, ascending, each once; 0 stands for its whole row.
     pub columns: Vec<i16>,
-    /// Functions, operators, types and collations.
+    /// The functions, operators, types and collations referred to.
     pub objects: Vec<ObjectAddress>,
 }
 

@@ -1,5 +1,5 @@
-//! Relations by name, and range-table entries for them
-//! (PostgreSQL's parserOpenTable and addRangeTableEntryFor...).
+//! Looks up relations by name and builds their range-table entries (PostgreSQL's parserOpenTable and
+//! addRangeTableEntryFor...).
 
 use crate::analyzer::Analyzer;
 use crate::query::{ColumnType, Perms, Query, RangeTblEntry, RteKind};
@@ -76,8 +76,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Adds a table, or another relation that has its own rows, to the range table. The returned item is not yet added
-    /// to the scope.
+    /// Adds a table, or another relation that stores rows, to the range table. The returned namespace item is not yet
+    /// added to the scope.
     pub(crate) fn add_relation(
         &mut self,
         relation: &Relation,
@@ -116,7 +116,8 @@ impl Analyzer<'_> {
         Ok(item)
     }
 
-    /// Adds an entry of any kind; an alias renames it and its first columns (`buildRelationAliases`).
+    /// Adds a range-table entry of any kind. An alias renames the entry and its leading columns
+    /// (`buildRelationAliases`).
     pub(crate) fn add_entry(
         &mut self,
         kind: RteKind,
@@ -194,7 +195,7 @@ pub(crate) fn rename_columns(relation: &str, names: &mut [Arc<str>], aliases: &[
     Ok(())
 }
 
-/// The name as error messages quote it: schema and relation.
+/// Formats a relation's name as error messages show it, with its schema if one was given.
 fn relation_display_name(name: &ast::ObjectName) -> String {
     match name.schema() {
         Some(schema) => format!("{}.{}", schema.name, name.last().name),

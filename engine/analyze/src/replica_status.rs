@@ -10,11 +10,13 @@ use redoubt_sql::tree as ast;
 
 const AURORA_REPLICA_STATUS: Oid = 8901;
 const REDOUBT_RECEIVED_LSN: Oid = 8973;
-/// Number of columns that `*` expands to. A whole-row reference also includes `cpu`.
+/// The number of `aurora_replica_status()` columns that `*` expands to. A whole-row reference additionally includes the
+/// `cpu` column.
 const COLUMNS_IN_STAR: usize = 10;
 const SERVER_ID: usize = 0;
 const DURABLE_LSN: usize = 2;
-/// Aurora's columns that are not in the result row, with the source of each one's value.
+/// The columns of Aurora's `aurora_replica_status()` that are not in the function's result row here, with the source of
+/// each one's value.
 const HIDDEN_COLUMNS: [(&str, HiddenColumnSource); 15] = [
     ("active_txns", HiddenColumnSource::Null(types::INT8)),
     ("cur_replay_latency_in_usec", HiddenColumnSource::Null(types::INT8)),
@@ -42,7 +44,8 @@ enum HiddenColumnSource {
     Null(Oid),
 }
 
-/// Whether `*` includes a column of a call's result.
+/// Whether `*` includes the result column of `call` at this index. False only for the hidden columns of
+/// `aurora_replica_status()`.
 pub(crate) fn is_in_star(call: &Expr, index: usize) -> bool {
     index < COLUMNS_IN_STAR || !is_replica_status(call)
 }

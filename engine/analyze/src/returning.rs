@@ -1,4 +1,4 @@
-//! RETURNING. OLD, NEW and `merge_action()` are range-table entries that are not part of any FROM clause.
+//! Analysis of RETURNING. OLD, NEW and `merge_action()` are range-table entries that are not part of any FROM clause.
 
 use crate::analyzer::{Analyzer, ParseExprKind};
 use crate::query::{ColumnType, Expr, Position, Query, RangeTblEntry, RteKind, TargetEntry};
@@ -17,11 +17,12 @@ pub enum ReturningRelation {
     Old,
     /// The target row after the change. For a deleted row, all columns are NULL.
     New,
-    /// One column, the value of `merge_action()`.
+    /// A one-column relation that holds the value of `merge_action()`.
     MergeAction,
 }
 
-/// Wraps `value` so that it is NULL when the entry `rt`, `levels_up` levels up, has no row.
+/// Wraps `value` so that it is NULL when range-table entry `rt` has no row. The entry belongs to the query `levels_up`
+/// levels above the current one.
 pub fn null_unless_present(rt: usize, levels_up: usize, value: Expr) -> Expr {
     let ty = value.ty();
     let otherwise = Box::new(Expr::Const { value: Datum::Null, ty });
@@ -46,7 +47,7 @@ impl ReturningRelation {
 }
 
 impl RangeTblEntry {
-    /// Whether it is RETURNING's OLD or NEW.
+    /// Whether this entry is the OLD or NEW row of a RETURNING clause.
     pub fn is_old_or_new(&self) -> bool {
         matches!(self.kind, RteKind::Returned(ReturningRelation::Old | ReturningRelation::New))
     }
@@ -70,7 +71,7 @@ impl Analyzer<'_> {
         Ok(targets.entries)
     }
 
-    /// Analyzes the RETURNING of MERGE, which is its last clause.
+    /// Analyzes the RETURNING clause of a MERGE, in which `merge_action()` is available.
     pub(crate) fn merge_returning(&mut self, raw: &ast::Returning) -> PgResult<Vec<TargetEntry>> {
         if !raw.targets.is_empty() {
             let (name, ty) =
@@ -152,7 +153,8 @@ pub(crate) fn sync_old_and_new_columns(query: &mut Query) {
     }
 }
 
-/// A relation's columns, expressed over the target that a view or rule has substituted for it.
+/// Maps a relation's columns to expressions over the table that replaced it as the statement's target, through a view
+/// or a rule.
 pub(crate) struct ReturningColumnMap<'a> {
     pub columns: &'a [Expr],
     pub row_type: ColumnType,
@@ -160,8 +162,8 @@ pub(crate) struct ReturningColumnMap<'a> {
 }
 
 impl ReturningColumnMap<'_> {
-    /// Rewrites a column of the relation's OLD or NEW as an expression over the target's OLD or NEW, which is the entry
-    /// `row`.
+    /// Rewrites a reference to a column of the original relation's OLD or NEW, so that it reads the new target's OLD or
+    /// NEW. `row` is the range-table index of the latter.
     pub(crate) fn substitute(&self, node: &mut Expr, depth: usize, row: usize) {
         let Expr::Var(var) = node else { return };
         var.rt = row;

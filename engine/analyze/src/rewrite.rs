@@ -24,13 +24,14 @@ const MAX_ACTIONS: usize = 10_000;
 pub struct RuleProducts<T> {
     /// The original statement's command type.
     pub command: CommandType,
-    /// The other queries, in the order in which they run.
+    /// The queries other than the one whose rows the client receives, in execution order.
     pub others: Vec<T>,
-    /// Number of `others` that run before the main query, or `None` if the main query is only a placeholder.
+    /// The number of `other_queries` that run before the main query, or `None` if the main query is only a placeholder.
     pub main_index: Option<usize>,
     /// The query whose row count is reported for the statement, as an index among all executed queries.
     pub tag_index: Option<usize>,
-    /// The kind of rule to name in the error when exactly one query is required.
+    /// The kind of rule that applied, such as "DO ALSO". It is named in the error if a statement must rewrite to
+    /// exactly one query.
     pub rule_kind: &'static str,
 }
 
@@ -211,7 +212,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// Finishes the rewrite once `relation` is known to be the final target.
+    /// Finishes rewriting a query once `relation` is known to be its final target.
     fn finish_rewrite(&mut self, mut query: Query, relation: &Relation) -> PgResult<Query> {
         if relation.kind == 'f' {
             self.catalog.check_foreign_table_writable(relation, query.command.verb())?;

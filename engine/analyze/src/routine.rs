@@ -1,5 +1,4 @@
-//! The results of statements in functions, cast to what the function is declared to return
-//! (PostgreSQL's `check_sql_fn_retval`).
+//! Casts the results of statements in a function to its declared return type (PostgreSQL's `check_sql_fn_retval`).
 
 use crate::analyzer::ParseExprKind;
 use crate::coerce::CoercionContext;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// An analyzed routine body before rewriting. Defaults, rules and target views are applied at execution.
 pub struct RoutineBody {
     pub(crate) is_atomic: bool,
-    /// The statements, and whether each is a RETURN.
+    /// The body's statements, each with a flag for whether it is a RETURN.
     pub statements: Vec<(Query, bool)>,
 }
 

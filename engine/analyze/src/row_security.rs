@@ -15,7 +15,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Env, Oid, types};
 use std::sync::Arc;
 
-/// `pg_policy.polcmd`.
+/// The `pg_policy.polcmd` code of a policy for SELECT.
 const SELECT: char = 'r';
 const INSERT: char = 'a';
 const UPDATE: char = 'w';
@@ -27,7 +27,7 @@ const ALL: char = '*';
 pub struct PolicyCheck<Condition> {
     /// The row to check.
     pub row: CheckedRow,
-    /// The error's message.
+    /// The error message to report if the check fails.
     pub message: Arc<str>,
     /// The condition. The row passes only if it is true.
     pub condition: Condition,
@@ -59,12 +59,12 @@ pub fn policies_apply_to(catalog: &CatalogView<'_>, role: Oid, table: &Relation)
         && (table.class.relforcerowsecurity || !catalog.has_privileges_of(role, table.owner)?))
 }
 
-/// Applies policies for one user.
+/// Applies row security policies to queries on behalf of one user.
 pub struct RowSecurity<'a> {
     catalog: CatalogView<'a>,
     env: &'a dyn Env,
     user: Oid,
-    /// The setting `row_security`.
+    /// The value of the `row_security` setting.
     is_enabled: bool,
     /// The tables whose policies are being expanded, outermost first.
     expanding: Vec<Oid>,
@@ -180,7 +180,7 @@ impl<'a> RowSecurity<'a> {
     }
 }
 
-/// The policies that apply to one range-table entry's role, sorted by name.
+/// The row security policies that apply to one range-table entry for the role that accesses it, sorted by name.
 struct ApplicablePolicies<'p> {
     security: &'p RowSecurity<'p>,
     table: &'p Relation,
@@ -214,7 +214,8 @@ impl ApplicablePolicies<'_> {
         Ok(quals)
     }
 
-    /// The checks on the rows that a command writes. If the command also reads them, they must be visible too.
+    /// Builds the policy checks on the rows that a command writes. If the command also reads those rows, they must
+    /// satisfy the SELECT policies as well.
     fn checks(&self, command: CommandType, perms: Perms, query: &Query) -> PgResult<Vec<PolicyCheck<Expr>>> {
         use CheckedRow::*;
         let upserts = query.on_conflict.as_ref().is_some_and(|conflict| conflict.do_update);

@@ -25,7 +25,7 @@ pub(crate) const NEW: usize = 1;
 
 /// A rule's condition and actions.
 pub struct Rule {
-    /// WHERE.
+    /// The rule's WHERE condition.
     pub condition: Option<Expr>,
     /// The actions; empty for DO NOTHING.
     pub actions: Vec<RuleAction>,
@@ -33,13 +33,13 @@ pub struct Rule {
 
 /// One action of a rule.
 pub enum RuleAction {
-    /// SELECT, INSERT, UPDATE or DELETE.
+    /// A SELECT, INSERT, UPDATE or DELETE statement.
     Query(Box<Query>),
-    /// NOTIFY.
+    /// A NOTIFY statement.
     Notify {
-        /// The channel.
+        /// The name of the channel to notify.
         channel: Arc<str>,
-        /// The payload.
+        /// The notification's payload, if any.
         payload: Option<String>,
     },
 }
@@ -197,7 +197,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// Whether the action or the condition refers to OLD, and whether to NEW.
+/// Returns two flags: whether the rule's action or condition refers to OLD, and whether it refers to NEW.
 pub(crate) fn references_old_and_new(action: &Query, condition: Option<&Expr>) -> [bool; 2] {
     [OLD, NEW].map(|row| {
         visit::any_in_query(action, &mut row_reference_test(row, 1))
@@ -209,7 +209,8 @@ fn row_reference_test(row: usize, above: usize) -> impl FnMut(&Expr, usize) -> b
     move |node, depth| matches!(node, Expr::Var(var) if var.rt == row && var.levels_up == depth + above)
 }
 
-/// The query that will be joined to the triggering statement, and its number of levels below OLD and NEW.
+/// Returns the part of a rule action that is joined to the triggering statement: the SELECT of an INSERT ... SELECT, or
+/// else the action itself. Also returns how many query levels below OLD and NEW it is.
 fn joined_query(action: &Query) -> (&Query, usize) {
     match insert_select_index(action).map(|rt| &action.rtable[rt].kind) {
         Some(RteKind::Subquery(select)) => (select, 2),
@@ -238,8 +239,8 @@ fn check_old_and_new_usage(action: &Query, event: &str, available: [bool; 2]) ->
     Ok(())
 }
 
-/// Checks an action's set operations and grouping. OLD and NEW will become columns of the action's own level, so they
-/// must be grouped like any other column.
+/// Validates the set operations and grouping of a rule action. References to OLD and NEW become columns of the action's
+/// query level when the rule fires, so they must be grouped like any other column.
 fn check_setops_and_grouping(action: &Query, relation: &Relation, is_conditional: bool) -> PgResult<()> {
     let (host, above) = joined_query(action);
     if host.set_operation.is_some() && is_conditional {

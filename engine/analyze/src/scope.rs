@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) struct Scope {
     /// The namespace items that FROM has added so far.
     pub items: Vec<NamespaceItem>,
-    /// A LATERAL item is being analyzed: items to its left are visible.
+    /// Whether a LATERAL item is being analyzed, so that the FROM items to its left are visible.
     pub lateral_active: bool,
     /// The range-table index of the target of INSERT, UPDATE or DELETE.
     pub target: Option<usize>,
@@ -31,9 +31,9 @@ pub(crate) struct Scope {
     pub recursion_forbidden_by: Option<&'static str>,
     /// The raw window definitions, parallel to the level's windows once those are analyzed.
     pub window_specs: Vec<ast::WindowSpec>,
-    /// Arguments of GROUPING calls of this level; see `agg.rs`.
+    /// The unresolved GROUPING calls that belong to this query level.
     pub grouping_calls: Vec<crate::agg::GroupingCall>,
-    /// How messages name the window frame being analyzed: `window ROWS` and so on.
+    /// The name that error messages use for the window frame being analyzed, such as `window ROWS`.
     pub frame_clause_name: &'static str,
     /// Whether this level holds a rule's OLD and NEW.
     pub is_rule: bool,
@@ -44,11 +44,11 @@ pub(crate) struct Scope {
 pub(crate) struct NamespaceItem {
     /// The alias, or the relation's name.
     pub name: Arc<str>,
-    /// Range-table index at its level.
+    /// The item's index in the range table of its query level.
     pub rt: usize,
     /// The relation's OID if it has no alias, so that it can be referenced with its schema; otherwise 0.
     pub relid: Oid,
-    /// The columns.
+    /// The columns that the item makes visible.
     pub columns: NamespaceColumns,
     /// The type of a whole row: a composite type or RECORD.
     pub row_type: Oid,
@@ -56,7 +56,7 @@ pub(crate) struct NamespaceItem {
     pub rel_visible: bool,
     /// Whether the item's columns can be referenced without qualification.
     pub cols_visible: bool,
-    /// Visible to LATERAL items only.
+    /// Whether the item is visible only to LATERAL items.
     pub lateral_only: bool,
     /// Whether LATERAL references are legal.
     pub lateral_ok: bool,
@@ -65,18 +65,19 @@ pub(crate) struct NamespaceItem {
 /// The source of a namespace item's columns.
 #[derive(Clone, Debug)]
 pub(crate) enum NamespaceColumns {
-    /// The columns of the range-table entry.
+    /// The item's columns are those of its range-table entry.
     Entry,
-    /// Explicit names and values. A join's columns are expressions over its sides.
+    /// An explicit list of column names and expressions. Used for a join, whose columns are expressions over its
+    /// inputs.
     Values(Arc<[(Arc<str>, Expr)]>),
 }
 
 /// The result of a column lookup.
 #[derive(Clone, Copy, Debug)]
 struct ColumnLookup {
-    /// Levels up from the innermost.
+    /// The number of query levels above the current one at which the column was found.
     levels_up: usize,
-    /// Index of the item in that level's scope.
+    /// The index of the column's namespace item in the scope of its query level.
     item: usize,
     column: ColumnNumber,
 }
@@ -89,7 +90,7 @@ enum ColumnNumber {
     System(i16),
 }
 
-/// System columns: name, attribute number, type.
+/// The name, attribute number and type of each system column.
 pub const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
     ("ctid", -1, types::TID),
     ("xmin", -2, types::XID),
@@ -100,7 +101,7 @@ pub const SYSTEM_COLUMNS: [(&str, i16, Oid); 6] = [
 ];
 pub(crate) const TABLEOID: i16 = -6;
 
-/// The attribute number of a system column, below 0.
+/// Returns the negative attribute number of the system column with this name, if there is one.
 pub(crate) fn system_attno(name: &str) -> Option<i16> {
     SYSTEM_COLUMNS.iter().find(|(known, _, _)| *known == name).map(|(_, attno, _)| *attno)
 }
@@ -111,7 +112,7 @@ pub(crate) fn system_name(attno: i16) -> &'static str {
 }
 
 impl NamespaceItem {
-    /// An item whose columns are its range-table entry's; fully visible.
+    /// Creates a namespace item for a range-table entry, with its name and all its columns visible.
     pub fn for_entry(name: Arc<str>, rt: usize, row_type: Oid) -> NamespaceItem {
         NamespaceItem {
             name,
@@ -143,7 +144,7 @@ impl Analyzer<'_> {
         &mut self.levels[index]
     }
 
-    /// The value of a column reference (`transformColumnRef`); `*` after a name is the whole row.
+    /// Resolves a column reference to an expression (`transformColumnRef`). `name.*` resolves to the whole row.
     pub(crate) fn resolve_column(&mut self, column: &ast::ColumnRef) -> PgResult<Expr> {
         let value = match self.params.names() {
             None => self.resolve_table_column(column),
@@ -356,7 +357,8 @@ impl Analyzer<'_> {
         Ok(current.is_some_and(|database| &*database.datname == name))
     }
 
-    /// The item with this name, innermost level first (`refnameNamespaceItem`).
+    /// Finds the namespace item with this name, searching from the innermost query level outward
+    /// (`refnameNamespaceItem`).
     pub(crate) fn find_namespace_item(
         &self,
         schema: Option<&str>,
@@ -429,7 +431,8 @@ impl Analyzer<'_> {
         Ok(Expr::Var(var(rt, attno, ty, levels_up, Position::at(position))))
     }
 
-    /// Adjusts a value from the level `up` levels up for use in the current level, and marks its columns as read.
+    /// Adjusts an expression from the query `up` levels above for use in the current query, and marks its columns as
+    /// read.
     pub(crate) fn adjust_outer_value(&mut self, mut value: Expr, up: usize, position: usize) -> Expr {
         let mut seen = Vec::new();
         visit::rewrite(&mut value, 0, &mut |node, depth| {
@@ -448,7 +451,7 @@ impl Analyzer<'_> {
         value
     }
 
-    /// The whole row of an item (`transformWholeRowRef`).
+    /// Builds a whole-row reference to a namespace item (`transformWholeRowRef`).
     pub(crate) fn whole_row(&mut self, up: usize, item: usize, position: usize) -> PgResult<Expr> {
         let found = self.level_up(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
@@ -475,7 +478,7 @@ impl Analyzer<'_> {
         Ok(Expr::Var(var(found.rt, 0, ty, up, Position::at(position))))
     }
 
-    /// Names and values of all columns of an item, as `*` gives them (`expandNSItemVars`).
+    /// Returns the names and expressions of a namespace item's columns, as `*` expands them (`expandNSItemVars`).
     pub(crate) fn expand_item(&mut self, up: usize, item: usize, position: usize) -> Vec<(Arc<str>, Expr)> {
         let found = self.level_up(up).scope.items[item].clone();
         if let NamespaceColumns::Values(values) = &found.columns {
@@ -520,13 +523,13 @@ impl Analyzer<'_> {
     }
 }
 
-/// The columns of an entry that are not dropped: index, name and type.
+/// Returns the index, name and type of each column of a range-table entry, skipping dropped columns.
 pub(crate) fn live_columns(entry: &RangeTblEntry) -> impl Iterator<Item = (usize, &Arc<str>, ColumnType)> {
     let columns = entry.column_names.iter().zip(&entry.columns).enumerate();
     columns.filter(|(_, (name, _))| !name.is_empty()).map(|(index, (name, ty))| (index, name, *ty))
 }
 
-/// A reference to a column.
+/// Builds a column reference.
 pub(crate) fn var(rt: usize, attno: i16, ty: ColumnType, levels_up: usize, position: Position) -> Var {
     Var { rt, attno, type_oid: ty.type_oid, typmod: ty.typmod, collation: ty.collation, levels_up, position }
 }

@@ -11,25 +11,25 @@ use redoubt_functions::{Datum, Oid, quote_identifier, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// `pg_proc.oid`s.
+/// The `pg_proc` OID of `array_cat`.
 const ARRAY_CAT: Oid = 383;
 const INT8INC: Oid = 1219;
 
 /// A CTE before SEARCH and CYCLE were expanded, kept for deparsing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OriginalCte {
-    /// The query without the added columns.
+    /// The CTE without the columns that SEARCH and CYCLE add.
     pub(crate) plain: Cte,
-    /// The text of the clauses, up to the name of CYCLE's mark column.
+    /// The SQL text of the SEARCH and CYCLE clauses, up to the name of CYCLE's mark column.
     pub(crate) clauses: String,
-    /// CYCLE's TO and DEFAULT, unless they are true and false.
+    /// The TO and DEFAULT values of the CYCLE clause, or `None` if they are true and false.
     pub(crate) marks: Option<(Expr, Expr)>,
-    /// CYCLE's USING.
+    /// The name of the path column, from the USING part of the CYCLE clause.
     pub(crate) path: Option<Arc<str>>,
 }
 
-/// A column added by SEARCH or CYCLE. Its expressions read a term's output, which in the recursive term ends with the
-/// added columns of the parent row.
+/// A column that SEARCH or CYCLE adds to a recursive CTE. Its expressions read the output of the non-recursive or the
+/// recursive term. The recursive term's output ends with the parent row's SEARCH and CYCLE columns.
 struct AddedColumn {
     name: Arc<str>,
     initial: Expr,
@@ -37,7 +37,7 @@ struct AddedColumn {
 }
 
 impl Analyzer<'_> {
-    /// The names and types of the columns that the clauses add.
+    /// Returns the names and types of the columns that a CTE's SEARCH and CYCLE clauses add.
     pub(crate) fn added_columns(&mut self, raw: &ast::Cte) -> PgResult<Vec<(Arc<str>, ColumnType)>> {
         let mut added = Vec::new();
         if let Some(search) = &raw.search {
@@ -60,7 +60,8 @@ impl Analyzer<'_> {
         entry.column_names.resize(entry.columns.len(), "".into());
     }
 
-    /// The index of the added column with this name, if the item is a recursive reference.
+    /// Returns the index of the SEARCH or CYCLE column with this name, if the namespace item is a CTE's reference to
+    /// itself.
     pub(crate) fn find_added_column(&self, up: usize, item: usize, name: &str) -> Option<usize> {
         let level = self.level_up(up);
         let rt = level.scope.items[item].rt;
@@ -203,7 +204,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The range-table entries of the non-recursive and the recursive term.
+/// Returns the range-table indexes of a recursive CTE's non-recursive and recursive terms.
 fn union_terms(cte: &Cte, position: usize) -> PgResult<[usize; 2]> {
     let (true, Some(SetOperation::Node { left, right, .. })) = (cte.recursive, &cte.query.set_operation)
     else {
@@ -232,7 +233,8 @@ fn name_added_columns(term: &mut RangeTblEntry, added: &[AddedColumn]) {
     }
 }
 
-/// Wraps a term in a query that adds the columns. `recursive` names the query that the term refers to.
+/// Wraps one term of a recursive CTE in a query that adds the SEARCH and CYCLE columns. `recursive` is the CTE's name
+/// for the recursive term, and `None` for the non-recursive one.
 fn extend_term(
     entry: &mut RangeTblEntry,
     added: &[AddedColumn],
@@ -288,7 +290,7 @@ fn resolve_column_list(
     names.iter().enumerate().map(find).collect()
 }
 
-/// Checks that the added columns' names differ from each other and from the CTE's columns.
+/// Checks that the names of the SEARCH and CYCLE columns differ from each other and from the CTE's columns.
 fn check_names(raw: &ast::Cte, cte: &Cte) -> PgResult<()> {
     let search = raw.search.iter().map(|search| ("search sequence", &search.sequence.name, search.pos));
     let cycle = raw.cycle.iter().flat_map(|cycle| {

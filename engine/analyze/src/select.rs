@@ -1,4 +1,4 @@
-//! SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
+//! Analysis of SELECT and VALUES (PostgreSQL's transformSelectStmt and transformValuesClause).
 
 use crate::analyzer::{Analyzer, ParseExprKind, QueryLevel};
 use crate::join::legacy_rules::UsingRules;

@@ -155,7 +155,7 @@ impl Analyzer<'_> {
         Ok(SetOpInput { tree, columns })
     }
 
-    /// The expression of an input's column, if the input is a leaf.
+    /// Returns the expression of one output column of a set operation's input, if that input is a leaf query.
     fn leaf_column(&self, tree: &SetOperation, index: usize) -> Option<&Expr> {
         let SetOperation::Leaf(rt) = tree else { return None };
         let RteKind::Subquery(leaf) = &self.level_up(0).rtable[*rt].kind else { return None };
@@ -217,7 +217,7 @@ impl Analyzer<'_> {
         Ok(item.rt)
     }
 
-    /// Coerces an input to the result's column types.
+    /// Coerces one input of a set operation to the operation's result column types.
     fn coerce_input(
         &mut self,
         tree: SetOperation,
@@ -280,7 +280,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Returns the operation with the result's type modifiers.
+    /// Returns the set operation with its column types replaced by `columns`, which carry the result's type modifiers.
     fn with_result_columns(&self, tree: SetOperation, columns: &[(ColumnType, usize)]) -> SetOperation {
         match tree {
             SetOperation::Node { op, all, left, right, keys, .. } => {
@@ -347,7 +347,8 @@ fn locking_not_allowed_error(locking: &ast::Locking) -> PgError {
     PgError::new(code::FEATURE_NOT_SUPPORTED, message)
 }
 
-/// The query's set operation, if it has no clauses of its own and so can be merged into the enclosing tree.
+/// Returns the query's set operation if the query has no other clauses, so that it can be merged into the enclosing set
+/// operation tree.
 pub(crate) fn inner_operation(query: &ast::Query) -> Option<&ast::SetOperation> {
     match &query.body {
         ast::QueryBody::SetOp(operation)

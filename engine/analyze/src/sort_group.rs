@@ -20,7 +20,8 @@ fn clause_name(expr_kind: ParseExprKind) -> &'static str {
     }
 }
 
-/// An integer literal, negative ones included, as the grammar folds them.
+/// Returns the value of `raw` if it is an integer literal. This includes negative numbers, whose sign the parser folds
+/// into the literal.
 fn integer_literal(raw: &ast::Expr) -> Option<i64> {
     match raw {
         ast::Expr::Literal { value: ast::Literal::Integer(number), .. } => Some(i64::from(*number)),
@@ -109,8 +110,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// The target entry of an expression, added as junk if there is none
-    /// (`findTargetlistEntrySQL99`).
+    /// Finds the target entry for an expression, adding a junk entry if there is none (`findTargetlistEntrySQL99`).
     pub(crate) fn find_target_sql99(
         &mut self,
         raw: &ast::Expr,
@@ -236,7 +236,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// DISTINCT: the ORDER BY items first, then all other output columns
+    /// Analyzes DISTINCT. Its keys are the ORDER BY items, followed by all other output columns
     /// (`transformDistinctClause`).
     pub(crate) fn distinct_clause(
         &mut self,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct AnalyzeContext<'a> {
     /// The catalogs at the statement's snapshot.
     pub catalog: CatalogView<'a>,
-    /// The session, for literals' input functions and for names in messages.
+    /// The session environment, used to run the input functions of literals and to format names in messages.
     pub env: &'a dyn Env,
     /// Schemas searched for unqualified names, with `pg_catalog` at its effective position.
     pub path: &'a [Oid],
@@ -95,7 +95,7 @@ impl Analyzer<'_> {
     }
 }
 
-/// The type that a statement names, and its modifier (-1 if none).
+/// Resolves a type name to the type's OID and its modifier (-1 if none).
 ///
 /// # Errors
 /// `42704` if there is no such type, and any error from its modifier.
@@ -126,7 +126,7 @@ pub fn resolve_operator(
     Err(PgError::new(code::UNDEFINED_FUNCTION, message))
 }
 
-/// The collation that a statement names.
+/// Resolves a collation name to its OID.
 ///
 /// # Errors
 /// `42704` when there is no such collation.
@@ -141,7 +141,7 @@ pub struct ResolvedFunction {
     pub proc: std::sync::Arc<redoubt_catalog::rows::PgProc>,
     /// The parameter types. Polymorphic ones are resolved where the argument types allow it.
     pub parameters: Vec<Oid>,
-    /// The result type, resolved in the same way if it is polymorphic.
+    /// The result type. A polymorphic one is resolved where the argument types allow it.
     pub result: Oid,
 }
 

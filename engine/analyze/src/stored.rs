@@ -50,8 +50,8 @@ pub fn serialize_view(query: &Query, catalog: CatalogView<'_>) -> PgResult<Arc<s
     Ok(wrap_in_envelope(&serialize_query(query, catalog)?, &query.target_list))
 }
 
-/// The relations, types and functions that a stored text references, found without the catalogs. An alias may cause a
-/// false positive.
+/// Returns the relations, types and functions that a serialized tree references, without reading the catalogs. An alias
+/// may cause a false positive.
 pub fn referenced_objects(text: &str) -> impl Iterator<Item = ObjectAddress> {
     text.split(['(', ')', ' ']).filter_map(|field| {
         let (name, value) = field.split_once(':')?;
@@ -68,24 +68,24 @@ pub fn referenced_objects(text: &str) -> impl Iterator<Item = ObjectAddress> {
 /// A partition bound, as stored in `pg_class.relpartbound`.
 #[derive(Debug)]
 pub enum StoredBound {
-    /// DEFAULT.
+    /// The bound of the default partition.
     Default,
-    /// The modulus and the remainder.
+    /// The modulus and remainder of a hash partition.
     Hash(i32, i32),
     /// The constants of a list partition.
     List(Vec<Expr>),
-    /// FROM and TO.
+    /// The lower (FROM) and upper (TO) bounds of a range partition.
     Range(Vec<RangeBoundValue>, Vec<RangeBoundValue>),
 }
 
 /// One column of a range partition's bound.
 #[derive(Debug)]
 pub enum RangeBoundValue {
-    /// MINVALUE.
+    /// MINVALUE, which is below every value.
     Min,
     /// A constant.
     Value(Expr),
-    /// MAXVALUE.
+    /// MAXVALUE, which is above every value.
     Max,
 }
 
@@ -130,8 +130,9 @@ impl Analyzer<'_> {
         result.map(|()| expr)
     }
 
-    /// Deparses an inherited whole-row condition for reanalysis, if the parent table has the same name as this one.
-    /// PostgreSQL does not allow inheriting such a condition.
+    /// Returns the SQL text of an inherited condition that contains a whole-row reference, if the parent table has the
+    /// same name as this one. The caller then analyzes that text for this table. PostgreSQL does not allow inheriting
+    /// such a condition.
     fn sql_if_parent_has_same_name(
         &mut self,
         stored: &ast::StoredExpr,

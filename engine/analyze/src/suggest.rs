@@ -65,7 +65,8 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Adds to the error that `entries`, given by level and index, have the column but cannot be referenced here.
+    /// Extends a missing-column error to explain that the column exists in `entries` but cannot be referenced from this
+    /// part of the query. Each entry is given by its query level and range-table index.
     fn unreachable_column_error(
         &self,
         error: PgError,
@@ -142,7 +143,7 @@ impl Analyzer<'_> {
         })
     }
 
-    /// A range-table entry that the name could have meant, visible or not.
+    /// Finds a range-table entry that the name could have referred to, even if it is not visible here.
     fn search_entry(&self, schema: Option<&str>, name: &str) -> PgResult<Option<(usize, usize)>> {
         let cte = if schema.is_none() { self.find_cte(name) } else { None };
         let relid = match schema {
@@ -202,7 +203,8 @@ impl FuzzyMatchState {
     }
 }
 
-/// The number of insertions, deletions and substitutions between two names.
+/// Computes the edit distance between two names: the number of insertions, deletions and substitutions that turn one
+/// into the other.
 fn levenshtein(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -264,7 +264,8 @@ pub fn index_column_name(raw: &ast::Expr, value: &Expr) -> Option<Arc<str>> {
     figure_name(raw, value).map(|(name, _)| name)
 }
 
-/// Derives a column name, and whether it is strong. A weak name is overridden by one from an enclosing expression.
+/// Derives an output column name from an expression. The flag is true for a strong name, such as that of a column or
+/// function, and false for a fallback that a name from an enclosing expression may override.
 fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     let strong = |name: &str| Some((Arc::from(name), true));
     match raw {
@@ -326,7 +327,7 @@ fn figure_name(raw: &ast::Expr, value: &Expr) -> Option<(Arc<str>, bool)> {
     }
 }
 
-/// The name of the column of a scalar subquery, through the casts around it.
+/// Returns the name of a scalar subquery's output column, ignoring any casts around the subquery.
 fn subquery_column_name(value: &Expr) -> Option<Arc<str>> {
     match value {
         Expr::SubLink(link) if link.kind == SubLinkKind::Expr => {

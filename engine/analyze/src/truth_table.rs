@@ -1,19 +1,19 @@
-//! Conditions that depend on one boolean value alone. `NOT b`, `b = false` and `b <> true` have the same table, so proofs
-//! match them however they were written.
+//! Truth tables for conditions that depend on a single boolean value. `NOT b`, `b = false` and `b <> true` have the
+//! same table, so implication proofs treat them alike.
 
 use crate::equal::same;
 use crate::query::{Call, Expr};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::is_built_in;
 
-/// SQL's three truth values.
+/// An SQL truth value: true, false, or `None` for NULL.
 type Truth = Option<bool>;
 
-/// A condition as a function of its operand.
+/// The truth table of a condition that depends on a single boolean operand.
 #[derive(Clone, Copy, Debug)]
 pub struct TruthTable<'e> {
-    /// The expression that remains after removing all tests and comparisons with constants. Proofs assume that it is
-    /// not volatile.
+    /// The boolean expression that the condition tests, after removing NOT, IS tests and comparisons with constants.
+    /// Implication proofs assume that it is not volatile.
     pub operand: &'e Expr,
     /// The condition's results when the operand is false, true and NULL.
     results: [Truth; 3],
@@ -58,7 +58,7 @@ impl<'e> TruthTable<'e> {
         })
     }
 
-    /// The value for which this condition selects the same rows as `key = value`.
+    /// Returns the boolean `value` for which this condition selects the same rows as `key = value`, if there is one.
     pub fn equivalent_key_value(self, key: &Expr) -> Option<bool> {
         let key = TruthTable::from_condition(key);
         [false, true].into_iter().find(|value| {

@@ -31,7 +31,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// The type and its modifier, -1 if none (`typenameTypeIdAndMod`).
+    /// Resolves a type name to the type's OID and its modifier, which is -1 if there is none (`typenameTypeIdAndMod`).
     pub fn resolve_type_name(&mut self, name: &ast::TypeName) -> PgResult<(Oid, i32)> {
         if name.setof {
             return Err(PgError::new(code::SYNTAX_ERROR, "SETOF is not allowed here").at(Some(name.pos)));

@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 /// A view's columns and condition, expressed over its base relation.
 struct ViewMapping {
-    /// The base relation. `rt` is its range-table index.
+    /// The view's base relation.
     base: Arc<Relation>,
     rt: usize,
-    /// The view's columns.
+    /// The expression over the base relation for each of the view's columns.
     columns: Vec<Expr>,
     quals: Option<Expr>,
     /// The columns that the view's query reads.
@@ -31,8 +31,8 @@ struct ViewMapping {
 }
 
 impl Analyzer<'_> {
-    /// Replaces a view with its base relation throughout a query. Returns whether new rows must also satisfy the
-    /// underlying views; `cascades` is the same flag for this view.
+    /// Replaces a target view with its base relation throughout a query. `cascades` is whether a view above this one
+    /// has WITH CASCADED CHECK OPTION. Returns whether that check option applies to the views below this one.
     pub(crate) fn rewrite_target_view(
         &mut self,
         query: &mut Query,
@@ -127,7 +127,8 @@ impl Analyzer<'_> {
         Ok(step)
     }
 
-    /// Applies a view's own column defaults. For columns without one, INSERT defers to the base relation.
+    /// Applies the column defaults defined on a view. For a column without one, INSERT uses the base relation's
+    /// default.
     pub(crate) fn view_defaults(
         &mut self,
         view: &Relation,
@@ -186,8 +187,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Expands a target view's entry into a subquery that reads the view, under the security barriers of the views
-    /// above it.
+    /// Expands the range-table entry of a target view into a subquery that reads the view. The conditions of any
+    /// security barrier views defined on top of it are applied in enclosing subqueries.
     pub(crate) fn expand_target_view(
         &mut self,
         entry: &mut RangeTblEntry,
@@ -356,8 +357,8 @@ pub(crate) fn change_var_rt(expr: &mut Expr, from: usize, to: usize) {
     });
 }
 
-/// Whether a relation, or one of its columns, supports UPDATE, INSERT and DELETE. With `triggers`, INSTEAD OF triggers
-/// count too.
+/// Returns three flags: whether a relation, or one of its columns, supports UPDATE, INSERT and DELETE. If `triggers` is
+/// set, an INSTEAD OF trigger counts as support.
 pub fn supported_commands(
     relation: &Relation,
     column: Option<i16>,

@@ -35,7 +35,8 @@ impl Analyzer<'_> {
         Ok(query)
     }
 
-    /// Analyzes the FROM or USING list together with the target, whose columns are visible only to later clauses.
+    /// Analyzes the FROM list of UPDATE or the USING list of DELETE. The target table's columns are not visible in that
+    /// list, only in the clauses that follow it.
     pub(crate) fn transform_from_with_target(
         &mut self,
         mut target: crate::scope::NamespaceItem,

@@ -9,7 +9,7 @@ use redoubt_functions::{Datum, types};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// The names of `$1`, `$2`, ...
+/// The names by which a routine's statements can refer to the parameters `$1`, `$2` and so on.
 #[derive(Clone, Debug, Default)]
 pub struct VariableNames {
     /// One entry per parameter; an empty name means unnamed. If two have the same name, the later one wins.
@@ -35,7 +35,8 @@ pub enum NameConflict {
 /// The name of one parameter.
 #[derive(Clone, Debug, Default)]
 pub struct VariableName {
-    /// The name that may qualify this one: the function, the block, or the record that it is a field of.
+    /// The name that may qualify the variable's name: that of its function, its block, or the record that it is a field
+    /// of.
     pub qualifier: Arc<str>,
     /// Whether the qualifier is required, as it is for a record's field.
     pub qualified_only: bool,
@@ -96,7 +97,8 @@ impl Expr {
 }
 
 impl Analyzer<'_> {
-    /// Adds a transition table to FROM. It is analyzed and estimated like `unnest`, but has its own scan.
+    /// Adds a trigger's transition table to FROM. It is analyzed and estimated like an `unnest` call, but executed by a
+    /// dedicated scan.
     pub(crate) fn range_transition_table(&mut self, rows: &ast::TableFunction) -> PgResult<NamespaceItem> {
         // Hide the variable names, so that the table's parameter can be referenced by number like any other.
         let names = self.params.names.take();

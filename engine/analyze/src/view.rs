@@ -16,8 +16,8 @@ use redoubt_sql::tree as ast;
 pub(crate) const PG_CATALOG: Oid = 11;
 
 impl Analyzer<'_> {
-    /// Adds a view to the range table as a subquery. The user's privileges are checked on the view, and the owner's on
-    /// what it reads (unless it has `security_invoker`).
+    /// Adds a view to the range table as a subquery. The current user's privileges are checked on the view itself. The
+    /// view owner's are checked on the relations that it reads, unless it has `security_invoker`.
     pub(crate) fn range_view(
         &mut self,
         view: &Relation,
@@ -107,7 +107,7 @@ pub(crate) fn set_check_as_user(role: Oid, query: &mut Query) {
     });
 }
 
-/// Returns the error without its position, for when that refers to a text other than the client's statement.
+/// Removes the position from an error. Used when the position refers to a text other than the client's statement.
 pub fn without_position(error: PgError) -> PgError {
     let fields = error.fields().clone();
     let mut plain = PgError::report(fields.severity, fields.code, fields.message);
@@ -120,7 +120,7 @@ pub fn without_position(error: PgError) -> PgError {
     plain
 }
 
-/// A query of NULL columns, which replaces a view's reference to itself.
+/// Builds a query that returns NULL for each of the view's columns. It replaces a view's reference to itself.
 #[inline(never)]
 fn null_columns_query(view: &Relation) -> Box<Query> {
     let nulls = view.desc.attrs.iter().map(|column| TargetEntry {

@@ -26,7 +26,8 @@ impl VirtualColumns {
         VirtualColumns::load_matching(table, context, Attribute::is_virtual)
     }
 
-    /// Loads the expressions of all generated columns, for a new row whose stored ones are not computed yet.
+    /// Loads the expressions of both virtual and stored generated columns. Used for a new row, whose stored generated
+    /// columns are not computed yet.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
@@ -75,7 +76,8 @@ impl VirtualColumns {
         Some(value)
     }
 
-    /// Rewrites an expression over the table's row, which is range-table entry 0.
+    /// Replaces references to virtual columns in `expr` with their generation expressions. The table must be
+    /// range-table entry 0.
     pub fn expand(&self, mut expr: Expr) -> Expr {
         let stored = |attno, ty| Expr::Var(var(0, attno, ty, 0, Position::default()));
         replace_columns(&mut expr, &|attno, ty| self.column_expr(attno, ty, &stored));

@@ -120,7 +120,8 @@ macro_rules! walkers {
             call.args.$iter().for_each(|arg| $expr(arg, depth, f));
         }
 
-        /// Walks every expression of a query, its range table included; `depth` is the query's own.
+        /// Walks every expression of a query, including those in its range table. `depth` is the nesting depth of the
+        /// query.
         pub fn $query(query: $($r)+ Query, depth: usize, f: &mut dyn FnMut($($r)+ Expr, usize) -> bool) {
             for entry in query.rtable.$iter() {
                 match $($r)+ entry.kind {
@@ -232,8 +233,8 @@ pub fn children_mut(expr: &mut Expr, f: &mut dyn FnMut(&mut Expr)) {
     });
 }
 
-/// The calls that this node makes directly. Most are not `Expr` nodes themselves, so a walk visits only their
-/// arguments.
+/// Returns the function calls that this node makes directly. Most of them are not `Expr` nodes themselves, so a tree
+/// walk visits only their arguments.
 pub fn direct_calls(node: &Expr) -> impl Iterator<Item = &Call> {
     let (calls, equalities, tests): (&[Call], &[Call], &[SubLinkTest]) = match node {
         Expr::Call(call)

@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::types;
 use redoubt_sql::tree as ast;
 
-/// The support function of a btree operator class that RANGE offsets need.
+/// The support function number of `in_range` in a B-tree operator class. Frames with RANGE offsets need that function.
 const IN_RANGE: i16 = 3;
 
 impl Analyzer<'_> {
@@ -204,8 +204,8 @@ impl Analyzer<'_> {
         })
     }
 
-    /// A frame's offset: int8 for ROWS and GROUPS; for RANGE a type that can be added to the sorted
-    /// column's (`transformFrameOffset`).
+    /// Analyzes a window frame's offset. For ROWS and GROUPS it is coerced to `int8`, and for RANGE to a type that can
+    /// be added to the sort column (`transformFrameOffset`).
     fn frame_offset(
         &mut self,
         raw: &ast::Expr,

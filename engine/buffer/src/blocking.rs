@@ -12,8 +12,8 @@ pub type BlockingHook = fn();
 
 static HOOK: OnceLock<BlockingHook> = OnceLock::new();
 
-/// Installs the hook. Only the first call takes effect and returns `true`. Without a hook, [`blocking`] just runs its
-/// closure.
+/// Installs the function that is called before a thread blocks. Only the first call takes effect and returns `true`.
+/// Without a hook, [`blocking`] just runs its closure.
 pub fn set_blocking_hook(hook: BlockingHook) -> bool {
     HOOK.set(hook).is_ok()
 }

@@ -28,7 +28,7 @@ use index::Index;
 const SHARDS: usize = 31;
 /// A cache with fewer blocks than this has a single shard.
 const MIN_SHARDED_BLOCKS: usize = 2048;
-/// A page version that has been read this many times through its patch is rewritten in full.
+/// How many times a cached page may be read as an older version plus a patch before it is rewritten in full.
 const MAX_PATCHED_READS: u8 = 4;
 
 /// A version of a page, and the slot of the file cache that holds it.
@@ -58,7 +58,7 @@ struct Shard {
 /// A page that is already in the index but has not been written to the file yet.
 pub(crate) struct UnwrittenPage {
     page: Page,
-    /// The slot of an older version.
+    /// The slot that holds an older version of the page, if the new one may be stored as a patch against it.
     older: Option<CacheSlot>,
 }
 
@@ -158,7 +158,8 @@ impl FileCache {
         self.shard(id).index.lock().remove(id);
     }
 
-    /// Keeps the unverified pages that are current and removes the others. Returns the number kept.
+    /// Checks the entries saved by an earlier process, keeping those that are current and removing the others. Returns
+    /// the number kept.
     pub(crate) fn verify(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.shards.iter().map(|shard| shard.index.lock().verify(is_current)).sum()
     }

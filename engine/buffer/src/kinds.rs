@@ -5,29 +5,29 @@ use redoubt_page::PageKind;
 
 /// The control page (page 0), with the reserved ID limits and the space allocator's roots.
 pub const CONTROL: PageKind = PageKind::new(1);
-/// Entries of the relation directory.
+/// A page with entries of the relation directory.
 pub const DIRECTORY: PageKind = PageKind::new(2);
-/// A relation's first page: its length and its extents.
+/// A relation's first page, which has its length and its extents.
 pub const RELATION_ROOT: PageKind = PageKind::new(3);
-/// Further extents of a large relation.
+/// A page that lists further extents of a large relation.
 pub const EXTENT_MAP: PageKind = PageKind::new(4);
-/// The list of free extents.
+/// A page of the list of free extents.
 pub const FREE_EXTENTS: PageKind = PageKind::new(5);
-/// A summary of the transactions that did not commit, which replaces truncated transaction status pages.
+/// A page that summarizes the transactions that did not commit. It replaces truncated transaction status pages.
 pub const STATUS_SUMMARY: PageKind = PageKind::new(7);
-/// Transaction status, two bits per transaction.
+/// A transaction status page, with two bits per transaction.
 pub const TRANSACTION_STATUS: PageKind = PageKind::new(8);
-/// A piece of a prepared transaction's record.
+/// A page with a piece of a prepared transaction's record.
 pub const PREPARED_TRANSACTION: PageKind = PageKind::new(9);
-/// The state of a replication slot, or a subscription's apply position.
+/// A page with the state of a replication slot, or a subscription's apply position.
 pub const REPLICATION_STATE: PageKind = PageKind::new(10);
-/// Changes retained for replication slots.
+/// A page of changes that are retained for replication slots.
 pub const CHANGE_LOG: PageKind = PageKind::new(11);
-/// The time and origin of each commit.
+/// A page with the time and replication origin of each commit.
 pub const COMMIT_TIMESTAMPS: PageKind = PageKind::new(12);
-/// The point from which commit timestamps are tracked, and the last commit.
+/// The page that records from when commit timestamps are tracked, and the last commit.
 pub const COMMIT_TIMESTAMP_HEADER: PageKind = PageKind::new(13);
-/// Rows of a table.
+/// A heap page, with rows of a table.
 pub const HEAP: PageKind = PageKind::new(16);
 /// A visibility map: one all-visible bit per heap page.
 pub const VISIBILITY_MAP: PageKind = PageKind::new(17);
@@ -39,11 +39,11 @@ pub const BTREE_META: PageKind = PageKind::new(24);
 pub const BTREE_NODE: PageKind = PageKind::new(25);
 /// A node of a generalized search tree.
 pub const GIST_NODE: PageKind = PageKind::new(26);
-/// State of a sequence.
+/// A page with the state of a sequence.
 pub const SEQUENCE: PageKind = PageKind::new(32);
-/// Modification counters of tables.
+/// A page with the modification counters of tables.
 pub const TABLE_COUNTERS: PageKind = PageKind::new(33);
-/// The list of sequences whose values are logged in advance.
+/// A page that lists the sequences whose values are logged in advance.
 pub const PRELOGGED_SEQUENCES: PageKind = PageKind::new(34);
 /// A page of the console's history (a summary, texts or events), or a directory of such pages.
 pub const HISTORY: PageKind = PageKind::new(35);

@@ -10,10 +10,10 @@ use redoubt_page::{Lsn, PageId};
 
 const LEVEL_BITS: u32 = 12;
 const FANOUT: usize = 1 << LEVEL_BITS;
-/// The maximum number of leaves with one entry per page. They take 128 MiB and cover 128 GiB.
+/// The maximum number of radix tree leaves that have one entry per page. They take 128 MiB and cover 128 GiB.
 const EXACT_LEAVES: usize = 4096;
-/// The number of entries in any further leaf. There, 64 adjacent pages share an entry, so a change to one looks like a
-/// change to all.
+/// The number of entries in a radix tree leaf that is created beyond `MAX_EXACT_LEAVES`. There, 64 adjacent pages share
+/// an entry, so a change to one looks like a change to all.
 const COARSE_ENTRIES: usize = FANOUT / 64;
 
 type Level<T> = OnceLock<Box<[T]>>;

@@ -62,7 +62,7 @@ impl PinnedPage {
         ReadGuard { guard, _held: LatchCountGuard::new() }
     }
 
-    /// Whether both are pins of the same page.
+    /// Whether `self` and `other` pin the same page.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.frame, &other.frame)
     }
@@ -112,8 +112,8 @@ pub(crate) struct WriteLatch {
 }
 
 impl WriteLatch {
-    /// Wraps the guard and invalidates the page's shared copy, so that readers of the copy wait for the latch like all
-    /// other readers.
+    /// Wraps the lock guard, and invalidates the copy of the page that threads read without a latch. Those threads then
+    /// wait for the latch like all other readers.
     #[inline]
     fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, FrameContents>) -> Self {
         guard.copy_slot = CopySlot::default();

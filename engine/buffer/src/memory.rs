@@ -81,7 +81,7 @@ impl MemVolume {
         Self::default()
     }
 
-    /// Stops appends from becoming durable until [`MemVolume::resume_durability`], which leaves commits in doubt.
+    /// Stops appends from becoming durable until [`MemVolume::resume_durability`], so that commits keep waiting.
     pub fn pause_durability(&self) {
         self.inner.state.lock().is_durability_paused = true;
     }

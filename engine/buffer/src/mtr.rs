@@ -35,7 +35,8 @@ pub struct Mtr<'p> {
     budget_records: usize,
     ops_bytes: usize,
     pages: Vec<LatchedPage>,
-    /// The first `used` entries belong to this MTR. The rest are kept so that the next MTR can reuse their allocations.
+    /// The changes of each page. The first `change_count` entries belong to this MTR. The rest are kept so that the
+    /// next MTR can reuse their allocations.
     changes: Vec<PageChange>,
     used: usize,
     /// Whether the commit checks that redo reproduces the changed pages.
@@ -58,7 +59,7 @@ thread_local! {
     static LAST_APPENDED: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
     /// A scratch buffer for [`Mtr::insert_with_delta`].
     static DELTA: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// Emptied vectors of the last MTR of this thread, so that the next one allocates nothing.
+    /// The emptied vectors of this thread's last MTR. They are reused so that the next one allocates nothing.
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 
@@ -204,7 +205,7 @@ impl<'p> Mtr<'p> {
         page
     }
 
-    /// Whether anything was changed.
+    /// Whether this mini-transaction has changed any page.
     #[inline]
     pub fn is_changed(&self) -> bool {
         self.used > 0

@@ -41,9 +41,10 @@ const MAX_USAGE: u8 = 4;
 /// The minimum number of frames per shard, so that a small pool is not split into uselessly small parts.
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
-/// Large scans use one in this many frames of a full pool.
+/// The divisor that gives the size of the ring of frames that large scans reuse: one in this many frames of a full
+/// pool.
 const SCAN_RING_DIVISOR: usize = 8;
-/// Indexes of [`PoolInner::counters`].
+/// The index of the hit count in [`PoolInner::counters`].
 const HITS: usize = 0;
 const MTRS: usize = 1;
 
@@ -89,7 +90,7 @@ struct ReadPoints {
     reported_floor: Lsn,
 }
 
-/// The LSN at which one fetch reads, and its position in the chain of sequential round trips.
+/// The LSN as of which one fetch reads, and how many sequential round trips to storage lead up to it.
 #[derive(Clone, Copy)]
 struct ReadPoint {
     at: Lsn,
@@ -116,7 +117,8 @@ struct Slot {
     id: PageId,
     frame: Frame,
     usage: AtomicU8,
-    /// Whether the page was prefetched and not used yet. Its first user is charged with the read.
+    /// Whether the page was prefetched and has not been used yet. The read is counted for the first session that uses
+    /// it.
     is_prefetched: AtomicBool,
     /// Whether the page was accessed since the last call of [`BufferPool::take_used_pages`].
     is_used: AtomicBool,
@@ -134,7 +136,7 @@ impl Slot {
     }
 }
 
-/// Counters since the pool was made.
+/// The buffer pool's statistics, counted since it was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStats {
     /// Pages in memory now.
@@ -143,7 +145,8 @@ pub struct PoolStats {
     pub hits: u64,
     /// Pages fetched from the volume.
     pub pages_fetched: u64,
-    /// The length of the longest chain of fetches in which each began after the previous one had ended.
+    /// The number of sequential round trips to storage: the longest chain of fetches in which each began after the
+    /// previous one had ended.
     pub round_trips: u64,
     /// Pages in the file cache now.
     pub file_pages: usize,
@@ -266,14 +269,14 @@ impl BufferPool {
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
-    /// Declares that any page below `pages` may have log records. This is needed after a backtrack, when the space
-    /// allocator no longer has that information.
+    /// Declares that any page below `pages` may have been written before. This is needed after the volume was rewound
+    /// in place (a backtrack), because the space allocator then no longer has that information.
     pub(crate) fn set_touched_pages(&self, pages: u64) {
         self.inner.touched_pages.store(pages, Ordering::Relaxed);
     }
 
-    /// Pins a page that no record has ever touched, without fetching it from the volume. The space allocator tracks
-    /// which pages these are.
+    /// Pins a page that has never been written, without fetching it from the volume. The space allocator tracks which
+    /// pages these are.
     pub(crate) fn pin_untouched(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
@@ -393,7 +396,8 @@ impl BufferPool {
         }
     }
 
-    /// Fetches a page. The caller must own the page's `loading` entry.
+    /// Fetches a page from the file cache or the volume. The caller must have registered the fetch in
+    /// `fetches_in_flight`.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
         Count::BlocksRead.record(1);
@@ -423,7 +427,7 @@ impl BufferPool {
         self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
     }
 
-    /// Installs a page that was fetched.
+    /// Adds a fetched page to the pool.
     fn install_fetched(
         &self,
         mut fetching: LoadingEntryGuard<'_>,
@@ -518,8 +522,9 @@ impl BufferPool {
         self.write_to_file(table, leaving);
     }
 
-    /// Handles a page's eviction. It must be called for every evicted page, under the table's lock: the file cache must
-    /// record the page's newest version, and its shared copy must be invalidated, before the page can be loaded again.
+    /// Handles a page's eviction. It must be called for every evicted page, under the page table's lock. Before the
+    /// page can be loaded again, the file cache must record its newest version, and its copy for unlatched reads must
+    /// be invalidated.
     fn finish_eviction(&self, slot: Slot) -> Option<UnwrittenPage> {
         self.inner.pages_evicted.fetch_add(1, Ordering::Relaxed);
         let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;
@@ -531,7 +536,7 @@ impl BufferPool {
         cache.admit(page)
     }
 
-    /// Unlocks the table, then writes the evicted pages to the file cache.
+    /// Unlocks the page table, then writes the evicted pages to the file cache.
     fn write_to_file(&self, table: RwLockWriteGuard<'_, PageTable>, leaving: Vec<UnwrittenPage>) {
         drop(table);
         if let Some(cache) = self.inner.file_cache.get() {

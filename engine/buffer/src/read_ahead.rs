@@ -7,8 +7,8 @@ use crate::BufferPool;
 
 const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 256;
-/// A window is at most the pool's capacity divided by this, because its pages must stay in the pool until they are
-/// read.
+/// Limits a read-ahead window to the pool's capacity divided by this, because its pages must stay in the pool until
+/// they are read.
 const POOL_DIVISOR: usize = 64;
 
 thread_local! {
@@ -27,7 +27,7 @@ impl ColdReads {
         Self(COLD_READS.get())
     }
 
-    /// Whether the thread has done a cold read since this snapshot was taken.
+    /// Whether the thread has used a page freshly fetched from storage since this count was taken.
     #[inline]
     pub fn has_increased(self) -> bool {
         self != Self::now()
@@ -38,7 +38,7 @@ impl ColdReads {
     }
 }
 
-/// The growing window of one pass over blocks, keys or rows.
+/// The read-ahead state of one pass over blocks, keys or rows. Its window grows with each cache miss.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadAhead {
     next_window: u16,
@@ -48,21 +48,21 @@ pub struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Returns the largest window, for a scan that is certain to read to its end.
+    /// Returns the largest read-ahead window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
         (pool.capacity_pages() / POOL_DIVISOR).clamp(1, MAX_WINDOW)
     }
 
-    /// Called after a miss. Returns how many of the next items to prefetch. The first call returns zero, because the
-    /// caller may need only one item.
+    /// Grows the read-ahead window after a cache miss, and returns how many of the next items to prefetch. The first
+    /// call returns zero, because the caller may need only one item.
     pub fn grow(&mut self, pool: &BufferPool) -> usize {
         let window = usize::from(self.next_window);
         self.next_window = (window * 2).max(FIRST_WINDOW).min(Self::max_window(pool)) as u16;
         window
     }
 
-    /// Called before each item of a list, by callers that cannot observe their own misses. Returns how many items to
-    /// prefetch now, starting with this one.
+    /// Returns how many items of a list to prefetch now, starting with the current one. Callers that cannot observe
+    /// their own cache misses call this before each item.
     #[inline]
     pub fn step(&mut self, pool: &BufferPool) -> usize {
         self.remaining_in_window = self.remaining_in_window.saturating_sub(1);

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Creating and dropping a relation is made transactional by sweeping, not by undo. A directory entry records the
-//! transactions that created and dropped it, and [`Space::sweep`] frees relations whose creation aborted or whose drop
-//! is visible to all (storage.md, "Relations on the flat volume").
+//! transactions that created and dropped it, and [`Space::free_dead_relations`] frees relations whose creation aborted
+//! or whose drop is visible to all (storage.md, "Relations on the flat volume").
 
 mod backtrack;
 mod control;
@@ -74,9 +74,9 @@ impl Fork {
 /// One fork of one relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RelKey {
-    /// The relation's storage.
+    /// The relation's storage number (`relfilenode`).
     pub node: RelNode,
-    /// The fork.
+    /// Which of the relation's forks this is.
     pub fork: Fork,
 }
 
@@ -87,27 +87,27 @@ impl RelKey {
     }
 }
 
-/// Transaction status pages. This is the first of the reserved numbers below [`FIRST_ORDINARY_NODE`] that this crate
-/// defines.
+/// The storage number of the relation with the transaction status pages. It is the first of the reserved numbers below
+/// [`FIRST_ORDINARY_NODE`] that this crate defines.
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
-/// Records of prepared transactions.
+/// The storage number of the relation with the records of prepared transactions.
 pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
-/// Replication slots and origins.
+/// The storage number of the relation with the replication slots and origins.
 pub const REPLICATION_STATE_NODE: RelNode = RelNode(3);
-/// The change log of logical replication.
+/// The storage number of the change log of logical replication.
 pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
-/// The table modification counters that drive autovacuum.
+/// The storage number of the relation with the table modification counters that drive autovacuum.
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
-/// The list of sequences whose values are logged in advance.
+/// The storage number of the list of sequences whose values are logged in advance.
 pub const PRELOGGED_SEQUENCES_NODE: RelNode = RelNode(8);
-/// The console's history.
+/// The storage number of the console's load history.
 pub const HISTORY_NODE: RelNode = RelNode(9);
-/// The console's events.
+/// The storage number of the console's event log.
 pub const EVENTS_NODE: RelNode = RelNode(10);
-/// Commit timestamps.
+/// The storage number of the relation with the commit timestamps.
 pub const COMMIT_TIMESTAMPS_NODE: RelNode = RelNode(12);
-/// The first dynamically assigned number. Lower numbers are assigned statically, in this crate and in the catalog's
-/// bootstrap data.
+/// The first relation storage number that is assigned dynamically. Lower numbers are assigned statically, in this crate
+/// and in the catalog's bootstrap data.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 
 /// The space allocator of one volume.
@@ -178,7 +178,7 @@ impl Space {
         self.control.register(which)
     }
 
-    /// Sets a register on the control page.
+    /// Stores a value that belongs to a higher layer on the control page.
     ///
     /// # Errors
     /// Fails if the volume cannot be written.
@@ -194,18 +194,20 @@ impl Space {
         self.control.mark_time(&self.pool, time_us)
     }
 
-    /// Returns the time of the last time mark that this instance appended, or 0 if there is none.
+    /// Returns the time in the last timestamp record that this instance logged with [`Space::log_time_mark`], or 0 if
+    /// there is none.
     pub fn last_time_mark_us(&self) -> i64 {
         self.control.last_time_mark_us()
     }
 
-    /// Increments the count of exclusive commits: those for which readers must take locks. This must be the first
-    /// change of the commit's mini-transaction.
+    /// Increments the control page's count of commits for which reader instances must take locks. This must be the
+    /// first change of the commit's mini-transaction.
     pub fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
         self.control.count_exclusive_commit(mtr);
     }
 
-    /// Whether the next records that a reader will replay contain an exclusive commit. The records are not applied.
+    /// Whether `records` contain a commit for which reader instances must take locks. They must be the next records
+    /// that this reader would replay. They are not applied.
     ///
     /// # Errors
     /// Fails if they cannot be applied to the control page.
@@ -247,7 +249,7 @@ impl Space {
         Ok(self.directory.write().find_mut(key).map(|entry| entry.relation.get_or_insert(opened).clone()))
     }
 
-    /// A relation fork, if it is open. Reads no page.
+    /// Returns a relation fork if it is already open. Reads no page.
     pub fn relation_if_open(&self, key: RelKey) -> Option<Arc<Relation>> {
         self.directory.read().find(key)?.relation.clone()
     }
@@ -268,8 +270,8 @@ impl Space {
         })
     }
 
-    /// Marks a relation fork as dropped by transaction `dropper`. The fork stays usable. [`Space::sweep`] frees it once
-    /// the drop has committed and is visible to all snapshots.
+    /// Marks a relation fork as dropped by transaction `dropper`. The fork stays usable. [`Space::free_dead_relations`]
+    /// frees it once the drop has committed and is visible to all snapshots.
     ///
     /// # Errors
     /// `58P01` if the fork does not exist, or any error from the volume.
@@ -379,11 +381,11 @@ impl Space {
         sweep::sweep(self, usize::MAX, outcome_of)
     }
 
-    /// Like [`Space::sweep`], but stops after a few unsettled transactions. A single old snapshot can keep any number
-    /// of transactions unsettled.
+    /// Like [`Space::free_dead_relations`], but stops after finding a few transactions that are still running or not
+    /// yet visible to all snapshots. A single old snapshot can keep any number of transactions in that state.
     ///
     /// # Errors
-    /// See [`Space::sweep`].
+    /// See [`Space::free_dead_relations`].
     pub fn sweep_oldest(
         &self,
         outcome_of: &mut dyn FnMut(u64) -> PgResult<TransactionOutcome>,

@@ -1,7 +1,7 @@
 //! Counters that many cores can increment without sharing a cache line.
 //!
-//! They start as a single cache line. A thread that detects a concurrent write expands them to [`STRIPES`] lines, and
-//! moves to another stripe whenever it detects one again. Only contended counters therefore use the extra memory.
+//! They start as a single cache line. A thread that detects a concurrent write expands them to [`STRIPE_COUNT`] lines,
+//! and moves to another stripe whenever it detects one again. Only contended counters therefore use the extra memory.
 
 use std::cell::Cell;
 use std::sync::OnceLock;

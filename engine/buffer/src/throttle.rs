@@ -20,7 +20,8 @@ impl BufferPool {
         if is_throttle_due() { self.wait_for_admission() } else { Ok(()) }
     }
 
-    /// Waits for the throttle now, to avoid waiting under a mutex that the caller takes next.
+    /// Waits for the write throttle now, and then exempts the thread from it until the returned guard is dropped. This
+    /// avoids waiting under a mutex that the caller takes next.
     ///
     /// # Errors
     /// See [`BufferPool::throttle`].

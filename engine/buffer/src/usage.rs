@@ -29,7 +29,7 @@ pub enum Count {
     Updated,
     /// Rows deleted.
     Deleted,
-    /// Redo records.
+    /// The number of redo records written.
     RedoRecords,
     /// Bytes of operations in redo records.
     RedoBytes,
@@ -59,11 +59,11 @@ pub enum Count {
     SnapshotConflicts,
     /// Time waiting for blocks from storage or the file cache.
     BlockReadUs,
-    /// Time in statements.
+    /// The time spent executing statements.
     ActiveUs,
-    /// Time between the statements of a transaction.
+    /// The time spent idle between the statements of a transaction.
     IdleInTransactionUs,
-    /// Time connected.
+    /// The time for which sessions were connected.
     SessionUs,
 }
 
@@ -90,7 +90,7 @@ impl Count {
     }
 }
 
-/// A number for each [`Count`].
+/// A value for each [`UsageCounter`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage([u64; COUNTS]);
 
@@ -171,7 +171,7 @@ impl RelationReadStats {
         })
     }
 
-    /// The total of all threads.
+    /// Returns a counter's total over all threads.
     pub fn total(&self, count: Count) -> u64 {
         self.0.stripe_values(count as usize).sum()
     }

@@ -26,9 +26,9 @@ pub struct Budget {
 /// The LSN range of an appended mini-transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedRange {
-    /// The LSN of its first record.
+    /// The LSN of the mini-transaction's first record.
     pub first: Lsn,
-    /// The LSN of its last record, which is its consistency point.
+    /// The LSN of the mini-transaction's last record, which is its consistency point.
     pub cpl: Lsn,
 }
 

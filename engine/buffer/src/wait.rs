@@ -105,7 +105,7 @@ impl WaitEvent {
         result
     }
 
-    /// Like [`WaitEvent::during`], but also notifies the runtime through [`blocking`](crate::blocking).
+    /// Like [`WaitEvent::report_during`], but also notifies the runtime through [`blocking`](crate::blocking).
     pub fn blocking<R>(self, wait: impl FnOnce() -> R) -> R {
         self.during(|| crate::blocking(wait))
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The count and total time of the completed waits for one event. Each instance has its own cache line.
+/// The count and total time of the completed waits for one event. Each value of this type has its own cache line.
 #[derive(Default)]
 #[repr(align(64))]
 pub struct WaitTotals {

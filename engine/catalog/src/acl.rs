@@ -47,7 +47,7 @@ impl Privileges {
     /// owners have it without an ACL entry.
     pub const MAINTAIN: Self = Self(1 << 14);
 
-    /// No privilege.
+    /// The empty set of privileges.
     pub const NONE: Self = Self(0);
     /// All table privileges.
     pub const ALL_TABLE: Self = Self(0x7f);
@@ -182,38 +182,39 @@ impl AclItem {
     }
 }
 
-/// An access control list. A NULL ACL column means the default privileges for the object's kind.
+/// An access control list: the privileges granted on one object. Where an ACL column is NULL, the object has the
+/// default privileges for its kind.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Acl(pub Arc<[AclItem]>);
 
 /// The kinds of object that have privileges. Each kind has a default ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclObject {
-    /// Table, view, materialised view, foreign table.
+    /// A table, view, materialized view or foreign table.
     Table,
-    /// Column. Its default ACL is empty.
+    /// A column of a relation. Its default ACL is empty.
     Column,
-    /// Sequence.
+    /// A sequence (GRANT ... ON SEQUENCE).
     Sequence,
-    /// Database.
+    /// A database (GRANT ... ON DATABASE).
     Database,
-    /// Function, procedure, aggregate.
+    /// A function, procedure or aggregate.
     Function,
-    /// Language.
+    /// A procedural language (GRANT ... ON LANGUAGE).
     Language,
-    /// Large object.
+    /// A large object (GRANT ... ON LARGE OBJECT).
     LargeObject,
-    /// Schema.
+    /// A schema (GRANT ... ON SCHEMA).
     Schema,
-    /// Tablespace.
+    /// A tablespace (GRANT ... ON TABLESPACE).
     Tablespace,
-    /// Foreign data wrapper.
+    /// A foreign-data wrapper (GRANT ... ON FOREIGN DATA WRAPPER).
     ForeignDataWrapper,
-    /// Foreign server.
+    /// A foreign server (GRANT ... ON FOREIGN SERVER).
     ForeignServer,
-    /// Type, domain.
+    /// A data type or a domain.
     Type,
-    /// Configuration parameter.
+    /// A configuration parameter (GRANT ... ON PARAMETER).
     Parameter,
 }
 
@@ -262,7 +263,8 @@ impl AclObject {
 }
 
 impl Acl {
-    /// Returns the ACL that NULL stands for: PUBLIC's default privileges, and all privileges for the owner.
+    /// Returns the default ACL, which applies when an object's ACL column is NULL: PUBLIC's default privileges, and all
+    /// privileges for the owner.
     pub fn default_for(kind: AclObject, owner: Oid) -> Acl {
         let item = |grantee, privileges| AclItem {
             grantee,

@@ -16,8 +16,8 @@ use redoubt_txn::{Isolation, Txn};
 /// The catalog version that a binary must support to write a volume or to replicate from its writer. A binary refuses
 /// to open a volume with a later version. Changes to the initial data do not need a new version.
 pub const CATALOG_VERSION: u64 = 6;
-/// The oldest catalog version that can be opened, used up to format 4. The catalog layout is the same, but binaries of
-/// that age would misread what is written now.
+/// The oldest catalog version that this binary can open. Volumes up to format 4 have this version. The catalog layout
+/// has not changed since, but the binaries that wrote those volumes would misread the data that is written now.
 pub(crate) const OLDEST_VERSION: u64 = 3;
 
 /// Creates the catalogs if the volume has none. Otherwise, updates them if the initial data has changed. A new volume

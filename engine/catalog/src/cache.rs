@@ -13,8 +13,8 @@
 //! 5. A result read from pages is cached only if the key is not pending and its last change is not after the lookup's
 //!    snapshot. The LSN of that change becomes the entry's `valid_from`.
 //!
-//! Last-change LSNs are discarded one shard at a time. The shard's `floor` then serves as the last change of every key
-//! that has no LSN of its own, and is never lower than the real one.
+//! Last-change LSNs are discarded one shard at a time. The shard's `default_last_change` then serves as the last change
+//! of every key that has no recorded LSN, and is never lower than the real one.
 
 use hashbrown::{Equivalent, HashMap};
 use parking_lot::RwLock;
@@ -77,10 +77,11 @@ pub enum Lookup {
     TablespaceByOid,
     TablespaceByName,
     MembershipOptions,
-    /// A pseudo-key that is never looked up. It is invalidated together with any per-database key that is not
-    /// [`Lookup::is_tracked`].
+    /// A pseudo-key that represents all per-database objects that cached plans do not track individually. It is never
+    /// looked up. It is invalidated together with any per-database key that is not [`LookupKind::is_tracked_by_plans`].
     OtherObjects,
-    /// Like `OtherObjects`, for the shared catalogs.
+    /// A pseudo-key that represents all objects in the shared catalogs that cached plans do not track individually. It
+    /// is never looked up, only invalidated.
     OtherSharedObjects,
 }
 
@@ -212,7 +213,7 @@ pub enum LookupResult {
     Absent,
     /// The object's OID. The object itself is fetched by a second lookup with that OID.
     Oid(Oid),
-    /// The object. Its concrete type depends on the kind of lookup.
+    /// The object that was found. Its concrete type depends on the kind of lookup.
     Object(Arc<dyn Any + Send + Sync>),
 }
 
@@ -225,9 +226,9 @@ struct Entry {
 #[derive(Debug, Default)]
 struct Shard {
     entries: HashMap<Key, Entry, FxBuildHasher>,
-    /// The LSN of each key's last change. Keys not in the map last changed at or before `floor`.
+    /// The LSN of each key's last change. Keys not in the map last changed at or before `default_last_change`.
     last_changes: HashMap<Key, Lsn, FxBuildHasher>,
-    /// For each pending key, the number of committing transactions that changed it.
+    /// For each key, the number of transactions that changed it and are now committing.
     pending: HashMap<Key, u32, FxBuildHasher>,
     floor: Lsn,
 }
@@ -244,7 +245,8 @@ const MAX_ENTRIES: usize = 16 * 1024;
 /// The capacity that a shard's hash table retains on invalidation. Invalidations can be frequent, and clearing takes
 /// time proportional to capacity, used or not.
 pub(crate) const RETAINED_CAPACITY: usize = 256;
-/// When a shard has this many last-change LSNs, they are collapsed into its `floor`.
+/// The maximum number of last-change LSNs that a shard stores. At this limit they are discarded, and the shard's
+/// `default_last_change` is raised to cover them.
 const MAX_CHANGES: usize = 4 * 1024;
 
 /// The catalog cache of one database. The cache of database 0 serves the shared catalogs.
@@ -263,14 +265,15 @@ impl DatabaseCache {
         &self.shards[(key.hash_code() >> 40) as usize % SHARDS]
     }
 
-    /// Returns the cached result if it is valid for a snapshot at LSN `snapshot` (rule 4).
+    /// Returns the cached result if it is valid for a snapshot at LSN `snapshot` (rule 4 in the module documentation).
     pub fn get(&self, key: &KeyRef<'_>, snapshot: Lsn) -> Option<LookupResult> {
         let shard = self.shard(key).read();
         let entry = shard.entries.get(key)?;
         (entry.valid_from <= snapshot).then(|| entry.result.clone())
     }
 
-    /// Caches a result that was read from pages at `snapshot`, if rule 5 allows it.
+    /// Caches a result that was read from pages at `snapshot`, unless the key has changed since then or a change to it
+    /// is committing (rule 5 in the module documentation).
     pub fn put(&self, key: &KeyRef<'_>, snapshot: Lsn, result: LookupResult) {
         let mut shard = self.shard(key).write();
         let valid_from = shard.last_change(key);
@@ -289,14 +292,15 @@ impl DatabaseCache {
         !shard.pending.contains_key(key) && shard.last_change(key) <= version
     }
 
-    /// Marks the key as pending and removes its entry (rule 2).
+    /// Marks the key as having a pending change, and removes its entry (rule 2 in the module documentation).
     fn begin_change(&self, key: &Key) {
         let mut shard = self.shard(&key.as_ref()).write();
         *shard.pending.entry(key.clone()).or_insert(0) += 1;
         shard.entries.remove(key);
     }
 
-    /// Clears the key's pending mark and, on commit, records the LSN of the change (rule 3).
+    /// Clears the key's pending mark and, on commit, records the LSN of the change (rule 3 in the module
+    /// documentation).
     fn end_change(&self, key: &Key, committed: Option<Lsn>) {
         let mut shard = self.shard(&key.as_ref()).write();
         let count = shard.pending.get_mut(key).expect("an ending key is pending");
@@ -327,8 +331,8 @@ impl DatabaseCache {
         (last <= snapshot).then_some(last)
     }
 
-    /// Invalidates every key as of `lsn`, which no snapshot includes yet. This applies rules 2 and 3 to all keys at
-    /// once.
+    /// Invalidates every key as of `lsn`, which no snapshot includes yet. This applies rules 2 and 3 of the module
+    /// documentation to all keys at once.
     pub(crate) fn invalidate(&self, lsn: Lsn) {
         self.last_change.fetch_max(lsn.get(), Ordering::AcqRel);
         for shard in &self.shards {
@@ -348,7 +352,7 @@ impl DatabaseCache {
 }
 
 /// The keys changed by a committing transaction, marked pending in its database's cache and in the shared cache.
-/// Dropping this without calling [`PendingInvalidations::committed`] means that the transaction aborted.
+/// Dropping this without calling [`PendingInvalidations::mark_committed`] means that the transaction aborted.
 #[derive(Debug)]
 #[must_use = "keys stay pending until the transaction's end is told"]
 pub struct PendingInvalidations {
@@ -359,7 +363,8 @@ pub struct PendingInvalidations {
 }
 
 impl PendingInvalidations {
-    /// Marks the keys as pending (rule 2). Must be called before the commit record is appended.
+    /// Marks the keys as having a pending change (rule 2 in the module documentation). Must be called before the commit
+    /// record is appended.
     pub fn begin(
         keys: Vec<Key>,
         database: Arc<DatabaseCache>,

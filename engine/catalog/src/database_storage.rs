@@ -202,7 +202,7 @@ fn copy_relation(engine: &Engine, txn: &Txn, from: RelNode, to: RelNode) -> PgRe
 
 /// Copies a page's items to the same slots of a newly allocated page.
 fn copy_items(engine: &Engine, from: &Page, to: &PinnedPage) -> PgResult<()> {
-    /// The size of an operation, excluding its item.
+    /// The size of one logged page operation, excluding the item that it inserts.
     const OP_BYTES: usize = 16;
     let slots = from.slot_count();
     if slots == 0 {

@@ -115,7 +115,7 @@ pub mod class {
 /// (PostgreSQL's `FirstUnpinnedObjectId`).
 pub const FIRST_UNPINNED_OID: Oid = 12000;
 
-/// The schema `pg_catalog`.
+/// The OID of the schema `pg_catalog`.
 pub const PG_CATALOG: Oid = 11;
 
 /// The longest name, in bytes (PostgreSQL's `NAMEDATALEN - 1`).
@@ -186,7 +186,7 @@ impl<'a> Ddl<'a> {
     /// Updates the row with this OID by applying `edit`.
     ///
     /// # Errors
-    /// Same as [`Ddl::find_oid`] and [`Ddl::update`].
+    /// Same as [`Ddl::find_by_oid`] and [`Ddl::update`].
     pub fn change<R: CatalogRow + Clone>(
         &self,
         index: Oid,
@@ -203,7 +203,7 @@ impl<'a> Ddl<'a> {
     /// [`WriteStore::overwrite`].
     ///
     /// # Errors
-    /// Same as [`Ddl::find_oid`] and [`WriteStore::overwrite`].
+    /// Same as [`Ddl::find_by_oid`] and [`WriteStore::overwrite`].
     pub fn overwrite<R: CatalogRow + Clone>(
         &self,
         index: Oid,

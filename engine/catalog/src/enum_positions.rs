@@ -11,8 +11,9 @@ use crate::view::CatalogView;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, EnumValue, Oid};
 
-/// When a new label shares a position with a neighbor, its OID is chosen to leave 1/N of the free OID range on the side
-/// where no further labels are expected. This is N.
+/// Controls how the OID of a new enum label is chosen when the label has the same sort position as a neighbor, so that
+/// OIDs decide their order. The free OID range is divided by this number, and that small share is left on the side
+/// where no further labels are expected.
 const GAP_DIVISOR: u64 = 32;
 
 impl CatalogView<'_> {
@@ -37,7 +38,8 @@ pub(crate) fn to_row(type_oid: Oid, members: &[EnumValue]) -> PgSeclabel {
     PgSeclabel { objoid: type_oid, classoid: PgEnum::CATALOG.oid, objsubid: 0, provider, label }
 }
 
-/// Parses the members from the rows found under [`key`]. The result is empty if the type was never renumbered.
+/// Parses an enum's label positions from the rows found under [`positions_row_key`]. The result is empty if the type
+/// was never renumbered.
 pub(crate) fn from_rows(rows: &[PgSeclabel]) -> PgResult<Vec<EnumValue>> {
     let read = |pair: &str| {
         let (oid, sort) = pair.split_once('=')?;
@@ -58,8 +60,9 @@ pub(crate) fn number_between(neighbours: [Option<f32>; 2]) -> Option<f32> {
     (!neighbours.contains(&Some(number))).then_some(number)
 }
 
-/// Returns candidate (position, OID) pairs between two labels that have no free position between them, best first.
-/// Labels tend to be added in runs: if `ascends`, the next one is expected above the new one.
+/// Returns candidate (sort position, OID) pairs for a new enum label between two labels that have no free position
+/// between them, best first. Labels tend to be added in series: `ascends` means that the next label is expected to sort
+/// after the new one.
 pub(crate) fn pairs_between(
     low: EnumValue,
     high: EnumValue,

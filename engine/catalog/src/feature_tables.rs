@@ -7,7 +7,8 @@ use crate::system::{SystemCatalog, descriptor};
 use redoubt_functions::types::{INT4, TEXT};
 use std::sync::LazyLock;
 
-/// The names and columns of the tables. A column is listed with the base type of its domain.
+/// The names and columns of the `information_schema` tables that describe SQL conformance. A column is listed with the
+/// base type of its domain.
 pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
     CatalogColumns {
         oid: 13391,
@@ -51,7 +52,8 @@ pub(crate) static FEATURE_TABLES: [CatalogColumns; 4] = [
     },
 ];
 
-/// Returns the tables with their tuple descriptors, as bootstrap creates them.
+/// Returns the `information_schema` tables that describe SQL conformance, with their tuple descriptors, as bootstrap
+/// creates them.
 pub(crate) fn feature_tables() -> &'static [SystemCatalog] {
     static TABLES: LazyLock<Vec<SystemCatalog>> = LazyLock::new(|| {
         let attributes: Vec<PgAttribute> = initial_data::typed_rows();

@@ -49,7 +49,8 @@ pub enum Effect {
     ReadsSettings,
     /// The call neither affects nor is affected by anything else that the statement does.
     Independent,
-    /// The call returns the next value of a series, as `nextval` does. Such calls only need to stay in order.
+    /// The call returns the next value of a series, as `nextval` does. The only requirement is that such calls are
+    /// evaluated in order.
     Generates,
     /// The call runs user code or a query, which may do anything.
     RunsQueries,
@@ -131,7 +132,7 @@ const EFFECTS: [(Effect, &str); 4] = [
 ];
 
 /// The symbols of the built-in functions that have each known failure mode. Leakproof functions never fail and need no
-/// entry. `*` expands to each of the six comparisons.
+/// entry. A `*` in a symbol expands to the name of each of the six comparison operators.
 const FAILURES: [(FailureMode, &str); 4] = [
     (
         FailureMode::Never,

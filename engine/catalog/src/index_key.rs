@@ -4,7 +4,7 @@ use crate::system::{SystemCatalog, SystemIndex};
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, key};
 
-/// The key of a row in an index.
+/// Returns the encoded key of a catalog row in one of the catalog's indexes.
 pub(crate) fn index_key(catalog: &SystemCatalog, index: &SystemIndex, row: &[Datum]) -> PgResult<Vec<u8>> {
     let values = index.key.iter().map(|column| (*column, &row[*column]));
     encode(catalog, values)

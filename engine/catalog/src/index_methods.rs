@@ -10,7 +10,7 @@ use redoubt_version::is_built_in;
 /// An index access method.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IndexMethod {
-    /// `pg_am.oid`.
+    /// The method's OID in `pg_am`.
     pub oid: Oid,
     /// Whether entries are ordered by value, so that ASC, DESC and NULLS FIRST apply.
     pub can_order: bool,

@@ -12,7 +12,7 @@ use redoubt_version::PerVersion;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 
-/// `pg_language.oid` of `sql`.
+/// The OID of the language `sql` in `pg_language`.
 const SQL_LANGUAGE: Oid = 14;
 
 /// Returns this catalog's rows in a new database, in file order.
@@ -26,10 +26,10 @@ pub fn rows(catalog: &CatalogColumns) -> Vec<Vec<Datum>> {
     }
 }
 
-/// Like [`rows`], but returns typed row structs.
+/// Returns a catalog's rows in a new database, as typed row structs.
 ///
 /// # Panics
-/// Same as [`rows`].
+/// Same as [`initial_rows`].
 pub fn typed_rows<R: CatalogRow>() -> Vec<R> {
     let typed: PgResult<Vec<R>> =
         rows(&R::CATALOG.in_current_version()).iter().map(|row| R::from_datums(row)).collect();
@@ -107,7 +107,7 @@ fn add_view(row: &mut [Datum]) -> PgResult<()> {
     Ok(())
 }
 
-/// The name of a relation by OID.
+/// Returns the name of the built-in relation with this OID.
 fn relation_name(oid: Oid) -> Option<&'static str> {
     static NAMES: PerVersion<FxHashMap<Oid, &str>> = PerVersion::new(|| {
         let name = |line: &'static str| {
@@ -119,7 +119,7 @@ fn relation_name(oid: Oid) -> Option<&'static str> {
     NAMES.get(&oid).copied()
 }
 
-/// Undoes COPY's escapes.
+/// Decodes the backslash escapes of COPY's text format.
 fn unescape(value: &str) -> PgResult<String> {
     let mut out = String::with_capacity(value.len());
     let mut chars = value.chars();
@@ -167,7 +167,7 @@ fn number<T: std::str::FromStr>(text: &str) -> PgResult<T> {
     text.parse().map_err(|_| PgError::internal(format!("not a number: {text}")))
 }
 
-/// Splits a one-dimensional array without NULLs.
+/// Splits the text of a one-dimensional array without NULLs into its elements.
 fn array_items(text: &str) -> PgResult<Vec<String>> {
     let inner = text
         .strip_prefix('{')

@@ -49,7 +49,8 @@ impl MajorUpgrade {
         Ok(Self { from, to, differences: built_in::differences(from)?, changes: BuiltInChanges::since(from) })
     }
 
-    /// Performs both steps for the shared catalogs. Returns descriptions of any problems that block the upgrade.
+    /// Upgrades the shared catalogs: converts their rows to the new column layout, then applies the changes to the
+    /// initial data. Returns descriptions of any problems that block the upgrade.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
@@ -59,7 +60,8 @@ impl MajorUpgrade {
         built_in::apply(store, &self.differences, true)
     }
 
-    /// Performs the first step for a database. Returns descriptions of any problems that block the upgrade.
+    /// Rewrites a database's catalog rows in the new version's column layout, as the first step of its upgrade. Returns
+    /// descriptions of any problems that block the upgrade.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
@@ -71,7 +73,8 @@ impl MajorUpgrade {
         Ok([self.changes.blockers(store)?, self.inheritance_blockers(store)?].concat())
     }
 
-    /// Performs the second step for a database. Returns descriptions of any problems that block the upgrade.
+    /// Applies the differences between the two versions' initial data to a database, as the second step of its upgrade.
+    /// Returns descriptions of any problems that block the upgrade.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read or written.
@@ -85,7 +88,8 @@ impl MajorUpgrade {
         Ok(blockers)
     }
 
-    /// Sets the process's version to the volume's. Call this after the transaction has committed or aborted.
+    /// Ends the upgrade by setting the process's PostgreSQL version to the volume's. Call this after the transaction
+    /// has committed or aborted.
     ///
     /// # Errors
     /// Fails if a page cannot be written.

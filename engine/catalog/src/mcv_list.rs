@@ -12,7 +12,7 @@ use redoubt_functions::{ArrayValue, Datum, Oid, types};
 pub struct McvList {
     /// The type of each key.
     pub types: Vec<Oid>,
-    /// The combinations.
+    /// The most common combinations of values, most frequent first.
     pub items: Vec<McvItem>,
 }
 
@@ -22,7 +22,7 @@ pub struct McvItem {
     pub frequency: f64,
     /// The fraction of rows that would have this combination if the keys were independent.
     pub base_frequency: f64,
-    /// The values.
+    /// The values of the combination, one per key.
     pub values: Vec<Datum>,
 }
 

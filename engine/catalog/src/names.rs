@@ -53,7 +53,8 @@ fn clip(name: &str, mut len: usize) -> &str {
 
 impl CatalogView<'_> {
     /// Returns the SQL name of a type, schema-qualified unless it is visible in `path`. With a `typmod` it is formatted
-    /// as a column type (-1 means no limit); without one, as the bare type. Returns `???` if there is no such type.
+    /// as a column type (-1 means no limit); without one, only the type name is returned. Returns `???` if there is no
+    /// such type.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

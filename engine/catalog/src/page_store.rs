@@ -31,12 +31,13 @@ pub struct PageStore<'a> {
     session: &'a SessionCatalog,
     txn: &'a Txn,
     initial_snapshot: Snapshot,
-    /// Set if the store refreshes its snapshot after relation locks; see [`PageStore::refreshing_on_locks`].
+    /// The state for refreshing the snapshot after relation locks, or `None` if the snapshot is fixed. See
+    /// [`PageStore::with_refresh_on_lock`].
     refresh: Option<SnapshotRefresh>,
 }
 
 struct SnapshotRefresh {
-    /// The value of [`Txn::relation_locks`] at the last check for catalog changes.
+    /// The value of [`Txn::relation_lock_count`] at the last check for catalog changes.
     locks: Cell<u32>,
     /// The newer snapshot that replaces the initial one, if any.
     newer_snapshot: RefCell<Option<Snapshot>>,
@@ -123,7 +124,7 @@ impl<'a> PageStore<'a> {
         self.engine
     }
 
-    /// The transaction.
+    /// Returns the transaction that reads and modifies the catalogs.
     pub fn txn(&self) -> &'a Txn {
         self.txn
     }
@@ -240,7 +241,8 @@ impl<'a> PageStore<'a> {
         }
     }
 
-    /// Allocates a database's OID together with its block of storage numbers, which starts at that OID.
+    /// Allocates a database's OID, together with the range of relation storage numbers for its system relations, which
+    /// starts at that OID.
     pub(crate) fn allocate_database_oid(&self) -> PgResult<Oid> {
         self.catalog.oids().allocate(self, NODES_PER_DATABASE)
     }
@@ -278,8 +280,8 @@ impl<'a> PageStore<'a> {
         Ok(true)
     }
 
-    /// Applies the same change to the newer versions of an overwritten row. GRANT takes no table lock, so a concurrent
-    /// GRANT could otherwise restore the old values when it commits.
+    /// Applies an in-place change to the newer versions of the row as well. GRANT takes no table lock, so it may have
+    /// concurrently created a newer version with the old values, which would come back when the GRANT commits.
     fn overwrite_successors(
         &self,
         catalog: &'static SystemCatalog,
@@ -312,8 +314,9 @@ impl<'a> PageStore<'a> {
     }
 }
 
-/// Returns the `new` `pg_class` row with `relhasindex` set, if that flag was set in the `replaced` version after it was
-/// read as `old`. GRANT takes no lock that blocks a concurrent CREATE INDEX, and `pg_dump` relies on the flag.
+/// Preserves a concurrently set `relhasindex` when a `pg_class` row is updated. Returns `new` with the flag set if the
+/// flag was set in place in the `replaced` row version after that version was read as `old`. GRANT takes no lock that
+/// blocks a concurrent CREATE INDEX, and `pg_dump` relies on the flag.
 fn with_concurrent_relhasindex(
     catalog: &SystemCatalog,
     heap: &Heap,

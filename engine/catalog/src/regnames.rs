@@ -133,7 +133,7 @@ impl CatalogView<'_> {
         }
     }
 
-    /// Builds the error for a name that [`CatalogView::reg_lookup`] did not find.
+    /// Builds the error for a name that [`CatalogView::resolve_reg_name`] did not find.
     pub fn reg_not_found_error(&self, kind: RegKind, text: &str) -> PgError {
         // If the schema does not exist, report that instead of the object.
         let has_arguments = matches!(kind, RegKind::Procedure | RegKind::Type);

@@ -30,7 +30,7 @@ use std::sync::Arc;
 pub(crate) mod column_types {
     pub(crate) use redoubt_functions::types::*;
 
-    /// `pg_statistic[]`
+    /// The OID of the array type `pg_statistic[]`.
     pub(crate) const PG_STATISTIC_ARRAY: u32 = 10028;
 }
 
@@ -213,7 +213,8 @@ fn unexpected(datum: &Datum) -> PgError {
     PgError::internal(format!("unexpected value of kind {}", datum.kind()))
 }
 
-/// Also handles `smallint`, because some counts that were `integer` are `smallint` in later versions.
+/// Maps `integer` columns, and also `smallint` columns, because some counts that were `integer` are `smallint` in later
+/// PostgreSQL versions.
 impl Field for i32 {
     fn from_datum(datum: &Datum) -> PgResult<Self> {
         match datum {

@@ -21,17 +21,18 @@ pub const TEMPLATE0: Oid = 4;
 /// `pg_database.oid` of `postgres`.
 pub const POSTGRES: Oid = 5;
 
-/// The size of a database's block of storage numbers. It exceeds the number of system relations, to allow for future
-/// ones.
+/// The size of the range of storage numbers (`RelNode`s) reserved for each database's system relations. It exceeds the
+/// number of system relations, to allow for future ones.
 pub(crate) const NODES_PER_DATABASE: u32 = 512;
-/// The storage number blocks of `template0` and `postgres`. They lie in a gap between the OIDs of system relations.
+/// The storage numbers (`RelNode`s) reserved for the system relations of `template0` and `postgres`. They lie in a gap
+/// between the OIDs of system relations.
 const BOOTSTRAP_BLOCKS: Range<u32> = 8192..8192 + 2 * NODES_PER_DATABASE;
-/// Shared relations added in later versions. They take no position in a database's block, so an upgrade does not
-/// renumber other relations.
+/// The shared relations that later PostgreSQL versions added. They take no position in a database's range of storage
+/// numbers, so an upgrade does not renumber other relations.
 const EXCLUDED_FROM_BLOCK: [Oid; 2] = [index_oids::AUTH_MEMBERS_GRANTOR, index_oids::AUTH_MEMBERS_OID];
 
 /// The sorted OIDs of the system catalogs, their indexes and the prepopulated `information_schema` tables. A relation's
-/// position in this list determines its offset in a database's block.
+/// position in this list determines its offset in the range of storage numbers reserved for each database.
 static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
     let mut oids: Vec<Oid> = Vec::new();
     for catalog in system_catalogs() {
@@ -48,7 +49,7 @@ static SYSTEM_RELATIONS: PerVersion<Vec<Oid>> = PerVersion::new(|| {
     oids
 });
 
-/// The storage number of a system relation in a database (0 for a shared one).
+/// Returns the storage number (`RelNode`) of a system relation in a database. `database` is 0 for a shared relation.
 ///
 /// # Panics
 /// If there is no such system relation.

@@ -15,7 +15,7 @@ pub type RowId = TidValue;
 /// A callback that is invoked for each row.
 pub type Visit<'a> = dyn FnMut(RowId, &[Datum]) -> PgResult<()> + 'a;
 
-/// Catalog rows as one snapshot sees them.
+/// Read access to the catalog rows that are visible to one snapshot.
 pub trait Store {
     /// Visits every visible row of a catalog, in physical order.
     ///
@@ -159,12 +159,12 @@ pub enum StoreSnapshot {
     Current,
 }
 
-/// The system catalog of a row type.
+/// Returns the system catalog that stores rows of type `R`.
 pub(crate) fn catalog_of<R: CatalogRow>() -> &'static SystemCatalog {
     system_catalog(R::CATALOG.oid).expect("every row type has its catalog")
 }
 
-/// All rows of a catalog.
+/// Returns all visible rows of a catalog, with their row IDs.
 pub(crate) fn scan_rows<R: CatalogRow>(store: &dyn Store) -> PgResult<Vec<(RowId, R)>> {
     let mut rows = Vec::new();
     store.scan(catalog_of::<R>(), &mut |id, row| {
@@ -193,7 +193,7 @@ pub(crate) fn probe_list<R: CatalogRow>(store: &dyn Store, index: u32, key: &[Da
     Ok(probe_rows(store, index, key)?.into_iter().map(|(_, row)| row).collect())
 }
 
-/// The one row with this key, if there is one.
+/// Returns the row with this key in a unique index, if there is one.
 pub(crate) fn probe_one<R: CatalogRow>(store: &dyn Store, index: u32, key: &[Datum]) -> PgResult<Option<R>> {
     Ok(probe_rows(store, index, key)?.pop().map(|(_, row)| row))
 }

@@ -3,7 +3,7 @@
 use crate::rows::PgTrigger;
 use redoubt_functions::Oid;
 
-/// OIDs of `RI_FKey_check_ins` and `RI_FKey_check_upd`.
+/// The OID of the trigger function `RI_FKey_check_ins`.
 pub(crate) const CHECK_INSERT: Oid = 1644;
 pub(crate) const CHECK_UPDATE: Oid = 1645;
 /// The OID of `unique_key_recheck`.
@@ -13,13 +13,13 @@ pub(crate) const RECHECK_KEY: Oid = 1250;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i16)]
 pub enum TriggerEvent {
-    /// INSERT.
+    /// The trigger fires on INSERT.
     Insert = 1 << 2,
-    /// DELETE.
+    /// The trigger fires on DELETE.
     Delete = 1 << 3,
-    /// UPDATE.
+    /// The trigger fires on UPDATE.
     Update = 1 << 4,
-    /// TRUNCATE.
+    /// The trigger fires on TRUNCATE.
     Truncate = 1 << 5,
 }
 
@@ -38,11 +38,11 @@ impl TriggerEvent {
 /// When a trigger fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TriggerTiming {
-    /// BEFORE.
+    /// The trigger fires before the operation (BEFORE).
     Before,
-    /// AFTER.
+    /// The trigger fires after the operation (AFTER).
     After,
-    /// INSTEAD OF.
+    /// The trigger fires in place of the operation (INSTEAD OF).
     InsteadOf,
 }
 

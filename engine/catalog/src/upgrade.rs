@@ -17,8 +17,8 @@ use redoubt_functions::{Datum, Oid, compare};
 use redoubt_txn::Txn;
 use rustc_hash::FxHashSet;
 
-/// The catalogs to compare, with objects listed before their parts. Each has the columns that are updated from the
-/// initial data in existing rows.
+/// The catalogs that are compared with the initial data, with objects listed before their parts. Each entry also names
+/// the columns that are updated from the initial data in existing rows.
 const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_class", &["relnatts", "reltoastrelid"]),
     ("pg_type", &[]),
@@ -45,8 +45,8 @@ const COMPARED_CATALOGS: &[(&str, &[&str])] = &[
     ("pg_ts_config_map", &[]),
 ];
 
-/// The catalogs whose rows are added only for newly added objects, each with the columns that give the object's class
-/// and OID.
+/// The catalogs that hold metadata about other objects. Their initial rows are added only for newly added objects. Each
+/// entry also names the columns that give the object's class and OID.
 const OBJECT_METADATA_CATALOGS: &[(&str, [&str; 2])] =
     &[("pg_depend", ["classid", "objid"]), ("pg_init_privs", ["classoid", "objoid"])];
 
@@ -76,7 +76,7 @@ pub(crate) fn upgrade(engine: &Engine, txn: &Txn) -> PgResult<()> {
 /// The state of the update of one database.
 struct DatabaseUpgrade<'a> {
     store: PageStore<'a>,
-    /// New objects: catalog and OID.
+    /// The built-in objects that this update has added, each as its catalog's OID and its own OID.
     added: FxHashSet<(Oid, Oid)>,
     /// The built-in objects that this database will not have. Objects that refer to them are not added either.
     absent: FxHashSet<Oid>,

@@ -1,4 +1,4 @@
-//! The PostgreSQL version of a volume's catalogs, stored in [`Register::PostgresVersion`].
+//! The PostgreSQL version of a volume's catalogs, stored in [`ControlRegister::PostgresVersion`].
 //!
 //! The lowest byte is the major version, or 0 in volumes that predate the register. During an upgrade, the next byte is
 //! the new version and the remaining bytes are the upgrading transaction's ID, so its commit changes the rows and the
@@ -11,8 +11,9 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_txn::{Xid, XidState};
 use redoubt_version::PostgresVersion;
 
-/// A flag set in the lowest byte from format 5 on. A standby of release 0.3.0 ignores the catalog version and would
-/// misread newer indexes, but it does stop at an unknown PostgreSQL version.
+/// A flag that is set in the stored PostgreSQL major version from volume format 5 on. It makes a standby of release
+/// 0.3.0 stop, because that release does not recognize the resulting version. Such a standby ignores the catalog
+/// version, and would otherwise misread the newer indexes.
 const SINCE_FORMAT_5: u8 = 0x80;
 
 /// Returns a volume's PostgreSQL version, or `None` if it has no catalogs yet. Every instance calls this at startup,

@@ -126,8 +126,9 @@ impl SessionCatalog {
         CatalogView { session: self, store, snapshot }
     }
 
-    /// Records that the transaction changed rows that affect `keys`, and clears its private cache. With no keys,
-    /// records only that its view of its own changes is different (rule 1 in `cache.rs`).
+    /// Records that the transaction changed rows that affect `keys`, so that its lookups of those keys bypass the
+    /// shared caches, and clears its private cache. With no keys, this records only that the transaction now sees a
+    /// different set of its own changes. See rule 1 in `cache.rs`.
     pub fn record_change(&self, keys: impl IntoIterator<Item = Key>) {
         let mut local = self.local.state.lock();
         self.local.generation.fetch_add(1, Ordering::Relaxed);
@@ -169,8 +170,8 @@ impl SessionCatalog {
         self.local.is_modified()
     }
 
-    /// Starts a commit. Call this before the commit record is appended, call [`PendingInvalidations::committed`] on the
-    /// result once the LSN is known, and then call [`SessionCatalog::transaction_ended`]. Returns `None` if the
+    /// Starts a commit. Call this before the commit record is appended, call [`PendingInvalidations::mark_committed`]
+    /// on the result once the LSN is known, and then call [`SessionCatalog::on_transaction_end`]. Returns `None` if the
     /// transaction changed no catalog.
     pub fn begin_commit(&self) -> Option<PendingInvalidations> {
         if !self.local.is_modified() {
@@ -180,7 +181,8 @@ impl SessionCatalog {
         Some(PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone()))
     }
 
-    /// Like [`SessionCatalog::begin_commit`], for a non-transactional, in-place change.
+    /// Marks `keys` as having a pending change, before a non-transactional, in-place change to a catalog row. It is
+    /// used like [`SessionCatalog::begin_commit`].
     pub(crate) fn begin_overwrite(&self, keys: Vec<Key>) -> PendingInvalidations {
         PendingInvalidations::begin(keys, self.database_cache.clone(), self.shared.clone())
     }
@@ -214,7 +216,8 @@ struct LocalCatalog {
     journal: parking_lot::Mutex<Option<crate::ddl::Journal>>,
     extension_script: parking_lot::Mutex<Option<crate::ddl::ExtensionScript>>,
     has_changes: AtomicBool,
-    /// Incremented whenever a transaction of this session sees a different set of its own changes.
+    /// A counter that is incremented whenever the set of uncommitted catalog changes visible to this session's
+    /// transaction changes.
     generation: AtomicU64,
     state: Mutex<LocalState>,
 }

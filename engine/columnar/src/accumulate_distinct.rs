@@ -16,7 +16,7 @@ pub(crate) struct DistinctCounts {
     counts: Vec<i64>,
     /// The (group, value) pairs counted so far.
     seen: HashSet<(usize, i64)>,
-    /// Maps each distinct string to the ID that represents it in `seen`.
+    /// Maps each distinct string to the integer ID that represents it in `seen_pairs`.
     text_ids: HashMap<Box<str>, i64>,
     text_bytes: usize,
 }

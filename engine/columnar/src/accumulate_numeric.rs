@@ -20,14 +20,14 @@ use redoubt_functions::Datum;
 use redoubt_functions::numeric::Numeric;
 use std::sync::Arc;
 
-/// One group's sum.
+/// The running count and sum of the numeric values in one group.
 #[derive(Clone, Default)]
 pub(crate) struct NumericSum {
     pub count: i64,
     /// The sum, in units of `10^-scale`.
     units: i128,
     scale: u32,
-    /// The sum of the values that could not be added to `units`.
+    /// The sum of the values that could not be added to `scaled_sum`, such as NaN and very large numbers.
     overflow: Option<Box<Numeric>>,
 }
 
@@ -97,7 +97,7 @@ impl NumericSum {
         Ok(())
     }
 
-    /// Converts `units` to a numeric with display scale `scale`.
+    /// Converts `scaled_sum` to a numeric with display scale `scale`.
     fn units_as_numeric(&self) -> PgResult<Numeric> {
         into_numeric(decimal::to_datum((self.units, self.scale))?)
     }

@@ -52,7 +52,8 @@ pub(crate) enum AggregateKind {
     Max,
     /// The value in the group's first row. Used for keys and for columns that are functionally dependent on the keys.
     First,
-    /// Any other call, identified by its plan node and its index there. It runs the row executor's functions.
+    /// Any other aggregate call, computed with the row executor's transition functions. Holds its plan node and its
+    /// index among that node's calls.
     #[serde(skip)]
     Call(NodeId, usize),
 }
@@ -103,7 +104,7 @@ impl AggregateKind {
 
 /// The OIDs of `min` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
 const MIN_PROC_OIDS: [Oid; 8] = [2131, 2132, 2133, 2134, 2138, 2142, 2143, 2145];
-/// The OIDs of `max` for the same types.
+/// The OIDs of `max` for int8, int4, int2, oid, date, timestamp, timestamptz and text.
 const MAX_PROC_OIDS: [Oid; 8] = [2115, 2116, 2117, 2118, 2122, 2126, 2127, 2129];
 
 fn has_native_order(repr: Repr) -> bool {

@@ -4,7 +4,8 @@
 /// The number of partial sums per group. Consecutive rows are added to different ones.
 const LANES: usize = 4;
 
-/// Calls `add(group, count, sum)` so that each row is included in exactly one call. `total` is the number of groups.
+/// Sums `values` by group, and reports the results by calling `add(group, count, sum)`, possibly several times for one
+/// group. Each row is included in exactly one call.
 #[inline]
 pub(crate) fn add_all(
     groups: &[usize],

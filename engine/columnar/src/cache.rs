@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 pub(crate) const ROW_GROUP_BLOCKS: BlockNo = 128;
 /// A row group whose columns are larger than this is not cached.
 pub(crate) const MAX_ROW_GROUP_BYTES: usize = 32 << 20;
-/// A full cache evicts only row groups that have not been read for this long, so a table larger than the cache keeps
-/// its cached part.
+/// How long a row group must have gone unread before a full cache may evict it. Without this, a scan of a table larger
+/// than the cache would keep evicting the part of the table that is cached.
 const EVICT_AFTER_IDLE: Duration = Duration::from_secs(60);
-/// For this long after a table's last scan, its cached columns are refreshed in idle time.
+/// How long after a table's last scan its cached columns are still refreshed in idle time.
 const REFRESH_AFTER_SCAN: Duration = Duration::from_secs(3600);
 /// The cache file is considered full when it has less free space than this.
 const MIN_FILE_FREE_BYTES: usize = 1 << 20;
@@ -38,11 +38,11 @@ pub(crate) struct ColumnId {
     pub missing: Arc<[u8]>,
 }
 
-/// The cached columns of a range of consecutive blocks, in batches. Each column reflects the last scan that refreshed
-/// it.
+/// The cached columns of a range of consecutive heap blocks, each split into batches of rows. The columns may be from
+/// different points in time, since a scan refreshes only those that it reads.
 #[derive(Clone, Default)]
 pub(crate) struct RowGroup {
-    /// The most recently created version.
+    /// The most recently created version of the row group, which describes its rows as of the last refresh.
     pub latest: Arc<RowGroupVersion>,
     pub versions: HashMap<ColumnId, Arc<RowGroupVersion>>,
     pub columns: HashMap<ColumnId, Vec<PackedColumn>>,
@@ -63,8 +63,8 @@ impl RowGroup {
         versions.all(|other| Arc::ptr_eq(other, first)).then_some(first)
     }
 
-    /// Returns the starting point for a refresh: the latest version if no block has changed since, and the requested
-    /// columns that are not in memory at that version.
+    /// Determines what a refresh must decode. Returns the row group's latest version if no block has changed since it
+    /// was created, and the requested columns that are not in memory at that version.
     pub(crate) fn stale_columns(
         &self,
         requested: &[ColumnId],
@@ -80,7 +80,8 @@ impl RowGroup {
         (current, stale)
     }
 
-    /// Returns a copy without the `stale` columns, and without columns whose blocks have all changed.
+    /// Returns a copy of the row group without the `stale` columns, and without any column for which every block has
+    /// changed since it was decoded.
     pub(crate) fn without_columns(&self, stale: &[ColumnId], view: &ScanView) -> RowGroup {
         let mut row_group = self.clone();
         row_group.versions.retain(|id, edition| !stale.contains(id) && edition.has_unchanged_block(view));
@@ -149,7 +150,8 @@ fn column_memory_limit(limit_bytes: usize) -> usize {
     if cache_file::free_bytes() < MIN_FILE_FREE_BYTES { limit_bytes } else { limit_bytes / 8 * 7 }
 }
 
-/// Inserts or replaces a row group in the cache. The last one admitted to memory may exceed the limit.
+/// Inserts or replaces a row group in the cache. It is admitted as long as the cache is below `limit_bytes`, so the
+/// cache may exceed the limit by one row group.
 pub(crate) fn store_row_group(heap: &Arc<Heap>, first: BlockNo, mut row_group: RowGroup, limit_bytes: usize) {
     let held_bytes = CACHE.lock().remove(heap, first);
     let is_too_large = held_bytes + row_group.bytes() > column_memory_limit(limit_bytes);
@@ -189,7 +191,8 @@ pub struct CachedTable {
 
 #[derive(Default)]
 pub(crate) struct Cache {
-    /// Keyed by the address of the heap handle. The entry's weak reference prevents that address from being reused.
+    /// The cached tables, keyed by the address of their heap handle. The entry's weak reference prevents that address
+    /// from being reused.
     tables: HashMap<usize, TableEntry>,
     bytes: usize,
     swept_at: Option<Instant>,
@@ -211,8 +214,8 @@ struct RowGroupEntry {
 }
 
 impl Cache {
-    /// Looks up the row group that starts at block `first` and marks it as read. Also returns the tier that has free
-    /// space.
+    /// Looks up the row group that starts at `first_block` and marks it as read. Also returns the cache tier that has
+    /// free space.
     pub(crate) fn get(
         &mut self,
         heap: &Arc<Heap>,
@@ -243,8 +246,9 @@ impl Cache {
         )
     }
 
-    /// Returns the tier that has free space. Memory qualifies only with a margin; otherwise every read of a row group
-    /// from the file would retry moving it to memory.
+    /// Returns the cache tier (memory or file) that has free space. While the file has space, memory is chosen only if
+    /// it is less than three quarters full. Otherwise every read of a row group from the file would try again to move
+    /// it to memory.
     fn free_tier(&self, limit_bytes: usize) -> FreeTier {
         if self.bytes >= limit_bytes {
             FreeTier::None

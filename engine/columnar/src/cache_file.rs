@@ -18,14 +18,14 @@ static FILE: OnceLock<CacheFile> = OnceLock::new();
 
 struct CacheFile {
     directory: PathBuf,
-    /// Created when the first column is written.
+    /// The temporary file, which is created when the first column is written. `None` if creating it failed.
     file: OnceLock<Option<TempFile>>,
     space: Mutex<BlockAllocator>,
 }
 
 struct BlockAllocator {
     free: Vec<u32>,
-    /// Blocks with this number or a higher one have never been allocated.
+    /// The lowest block number that has never been allocated.
     end: u32,
     limit: u32,
 }

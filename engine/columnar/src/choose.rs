@@ -22,10 +22,10 @@ use redoubt_plan::subplan::{SubPlan, SubPlanKind};
 use redoubt_plan::{NodeId, NodeKind, Plan, PlanNode, children};
 use std::sync::Arc;
 
-/// The name that EXPLAIN shows.
+/// The name that EXPLAIN shows for this executor.
 pub const NAME: &str = "DataFusion";
 
-/// The factors applied to a subtree's estimated cost when DataFusion runs it: with cached columns, and from heap pages.
+/// The factor applied to a subtree's estimated cost when DataFusion runs it on columns that are in the column cache.
 const CACHED_FACTOR: f64 = 0.05;
 const UNCACHED_FACTOR: f64 = 0.5;
 /// The factor applied to the estimated cost of index lookups when comparing them with scans. The estimate assumes disk
@@ -55,9 +55,11 @@ pub fn offload_all(plan: Plan) -> PgResult<Plan> {
 }
 
 /// Offloads to DataFusion the subtrees of a plan that it can run and whose estimated cost is at least `min_cost`.
-/// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. Returns the new
-/// plan and the cost saved. If the competing plan `uses_indexes`, only subtrees that need no row-by-row processing are
-/// offloaded.
+/// Returns the new plan and the cost saved.
+///
+/// Subtrees that are expected to exceed the memory limit and cannot spill stay with the row executor. `uses_indexes`
+/// says that the plan is being compared with an alternative that uses indexes; in that case, only subtrees that need no
+/// row-by-row processing are offloaded.
 pub fn offload_subtrees(plan: Plan, min_cost: f64, executor: &DataFusion, uses_indexes: bool) -> (Plan, f64) {
     let plan = Arc::new(plan);
     let mut chosen = Vec::new();
@@ -100,7 +102,7 @@ fn is_result_cached(plan: &Plan, subplan: &SubPlan) -> bool {
         || matches!(plan.nodes[subplan.root.index()].kind, NodeKind::Material(_))
 }
 
-/// The estimated cost of a plan with its subqueries that run once.
+/// Returns the estimated cost of a plan, including those of its subqueries that run only once.
 pub fn total_cost(plan: &Plan) -> f64 {
     roots_run_once(plan).map(|(root, _)| plan.nodes[root.index()].estimate.total).sum()
 }
@@ -115,7 +117,7 @@ pub fn runs_subqueries_once(plan: &Plan) -> bool {
 pub struct RescanCosts {
     /// The cost of the subqueries that use no index.
     pub seq_scans: f64,
-    /// The cost of the subqueries that use an index, multiplied by [`INDEX_FACTOR`].
+    /// The cost of the subqueries that use an index, multiplied by [`INDEX_COST_FACTOR`].
     pub index_lookups: f64,
 }
 
@@ -180,7 +182,7 @@ pub fn cached_index_savings(plan: &Plan) -> f64 {
 }
 
 fn subtree_index_savings(plan: &Plan, id: NodeId) -> f64 {
-    /// The cost of an index descent, and of fetching a row, when the pages are in memory.
+    /// The cost of an index descent when the pages are in memory.
     const SEARCH_COST: f64 = 0.5;
     const FETCH_COST: f64 = 0.2;
     let estimate = |id: &NodeId| plan.nodes[id.index()].estimate;
@@ -277,8 +279,8 @@ fn needs_row_processing(plan: &Plan, node: NodeId) -> bool {
         || children(kind).into_iter().any(|child| needs_row_processing(plan, child))
 }
 
-/// Collects, top-down, the largest subtrees worth offloading. `is_whole` says whether all of the node's rows are read;
-/// if not, the row executor would compute only the rows that are fetched.
+/// Collects, top-down, the largest subtrees worth offloading. `reads_all_rows` says whether the parent reads all of the
+/// node's rows; if not, the row executor would compute only the rows that are fetched.
 fn choose_subtrees(
     plan: &Arc<Plan>,
     node: NodeId,
@@ -320,9 +322,12 @@ fn choose_subtrees(
     children.into_iter().for_each(|child| choose_subtrees(plan, child, is_whole, limits, chosen));
 }
 
-/// Whether the row executor is faster for a subtree. That is so if the subtree prunes partitions at run time, which
-/// only the row executor does; aggregates documents or arrays, which would be decoded an extra time here; or has a
-/// top-N sort under a collator, where a sort key would be built for each string although one comparison would do.
+/// Whether the row executor is faster than DataFusion for a subtree. That is so if the subtree:
+///
+/// - prunes partitions at run time, which only the row executor does;
+/// - aggregates documents or arrays, which DataFusion would have to decode an extra time; or
+/// - has a top-N sort under a collator, for which DataFusion would build a sort key for each string, although one
+///   comparison would do.
 fn prefers_row_executor(plan: &Plan, node: NodeId) -> bool {
     let nests = |call: &AggCall| {
         is_opaque(call.result_type)

@@ -17,7 +17,7 @@ use redoubt_functions::Datum;
 /// A number as an integer in units of `10^-scale`, and that scale.
 pub(crate) type ScaledInt = (i128, u32);
 
-/// The largest scale of a number stored inline in a view.
+/// The largest scale of a `numeric` that is stored inline in an Arrow binary view.
 pub(crate) const MAX_SCALE: u32 = 18;
 const INLINE_HEADER: u64 = 12;
 const SCALE_SHIFT: u32 = 40;
@@ -105,8 +105,8 @@ pub(crate) fn push_stored(to: &mut BinaryViewBuilder, stored: &[u8]) {
     }
 }
 
-/// Divides by a count as numeric division does, with at least 16 significant digits, counted in groups of four. Returns
-/// `None` for large numbers.
+/// Divides a number by a row count, giving the result the same scale as PostgreSQL's numeric division would: at least
+/// 16 significant digits, estimated in base-10000 digits. Returns `None` for large numbers.
 pub(crate) fn divide_by_count((dividend, own_scale): ScaledInt, divisor: i64) -> Option<ScaledInt> {
     let (size, divisor) = (u64::try_from(dividend.unsigned_abs()).ok()?, u64::try_from(divisor).ok()?);
     // Returns the weight and value of the leading group of four digits. Groups are aligned at the decimal point.

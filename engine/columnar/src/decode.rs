@@ -14,10 +14,10 @@ use redoubt_txn::Snapshot;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A batch ends when its rows reach this size, including TOASTed values.
+/// The maximum total size of the rows in one decoded batch, including TOASTed values.
 const MAX_BATCH_BYTES: usize = 8 << 20;
-/// TOASTed values that are not read count as this multiple of their stored size, because their column may be added to a
-/// cached batch later.
+/// The assumed compression ratio of TOASTed values that a scan does not read. Their estimated size still counts towards
+/// the batch size limit, because their column may be added to the cached batch later.
 const ASSUMED_COMPRESSION: usize = 8;
 
 impl ColumnId {
@@ -74,8 +74,8 @@ impl BlockDecoder {
         self.block_info.clear();
     }
 
-    /// Returns the result of [`HeapScan::enter`] for each block visited since `start`: its number of visible rows, and
-    /// whether later snapshots see the same rows.
+    /// Returns the result of [`HeapScan::seek_to_block`] for each block visited since `start`: its number of visible
+    /// rows, and whether later snapshots see the same rows.
     pub(crate) fn block_info(&self) -> &[(usize, bool)] {
         &self.block_info
     }

@@ -21,7 +21,8 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// An instance's view of its cluster's readers, including itself if it is one. Readers are identified by their run IDs.
+/// An instance's view of its cluster's readers (read replicas), including itself if it is one. Each reader is
+/// identified by the run ID of its process.
 pub trait ReaderDirectory: Send + Sync {
     /// Returns the readers that are alive and not lagging far behind, always in the same order.
     fn available(&self) -> Vec<u64>;
@@ -46,6 +47,7 @@ pub struct DistributionOptions {
     pub peers: Arc<Peers>,
     /// The maximum number of readers for one query.
     pub max_readers: usize,
-    /// A table with fewer blocks is not split: each reader that needs it reads all of it.
+    /// The minimum size, in blocks, of a table whose scan is split among readers. Each reader that needs a smaller
+    /// table reads all of it.
     pub min_blocks: u32,
 }

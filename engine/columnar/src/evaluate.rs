@@ -25,14 +25,16 @@ use std::sync::{Arc, OnceLock};
 
 /// The context for evaluating expressions, shared by all tasks of one statement.
 pub(crate) struct EvalContext {
-    /// `None` on a reader that runs part of another instance's statement.
+    /// The statement's plan, or `None` on a reader that runs part of another instance's statement.
     pub plan: Option<Arc<Plan>>,
     pub code: ProgramMetadata,
-    /// A copy of the frame from when the subtree started, with its constants, parameters and outer values.
+    /// A copy of the row executor's slot values from when the offloaded subtree started, including its constants,
+    /// parameters and outer values.
     pub frame: Vec<Datum>,
     /// The session's settings and timestamps.
     pub env: PlainEnv,
-    /// For each `= ANY`, the first array that was constant for a whole batch, and its hash set.
+    /// A cache for each `= ANY (array)` expression: the first array that was constant for a whole batch, and the hash
+    /// set of its elements.
     pub element_sets: Vec<OnceLock<(Datum, Option<ElementSet>)>>,
     /// The subqueries' results, set before the subtree starts.
     pub subquery_results: Vec<OnceLock<PgResult<SubqueryResult>>>,
@@ -131,8 +133,8 @@ enum SlotValues {
 /// The slot values of a batch while programs are evaluated over it.
 pub(crate) struct Batch<'s> {
     eval_context: &'s EvalContext,
-    /// For each slot, the writes made to it, in order, with the rows they apply to. They are merged only when a read
-    /// spans several.
+    /// For each slot, the values written to it, in order, each with the rows that it applies to. Several writes are
+    /// merged into one column only when a read needs rows from more than one.
     slots: Vec<Vec<(Selection, SlotValues)>>,
     rows: usize,
 }
@@ -160,7 +162,7 @@ impl<'s> Batch<'s> {
         self.read(slot, rows).map(|written| written.into_column(rows))
     }
 
-    /// Like `get`, but returns an array of the given layout.
+    /// Returns a slot's values for the given rows, as an array with the layout `repr`.
     pub(crate) fn array(&self, slot: Slot, repr: Repr, rows: &Selection) -> PgResult<ArrayRef> {
         self.get(slot, rows)?.into_array(repr, rows.len(self.rows))
     }
@@ -193,7 +195,7 @@ impl<'s> Batch<'s> {
         (if value { BooleanBuffer::new_set } else { BooleanBuffer::new_unset })(rows.len(self.rows))
     }
 
-    /// Runs a program for the given rows, and returns the rows for which no conjunct failed.
+    /// Runs a program for the given rows of the batch, and returns those that pass all of its filter conditions.
     pub(crate) fn run(&mut self, program: &Program, rows: Selection) -> PgResult<Selection> {
         let mut flow = BatchFlow::new(rows, self.rows);
         for (at, step) in program.steps.iter().enumerate() {
@@ -255,9 +257,11 @@ impl<'s> Batch<'s> {
         Ok(())
     }
 
-    /// Computes a step whose operands are one packed column and constants, using only the column's dictionary or, for a
-    /// comparison, its bounds. Those include values of other rows, so an error only means that this shortcut cannot be
-    /// used.
+    /// Tries to compute a step without unpacking its column operand, if all other operands are constants. It evaluates
+    /// only the column's dictionary or, for a comparison, its minimum and maximum.
+    ///
+    /// Those may include values from rows that are not selected. So an error is not reported, and only makes this
+    /// return `None`.
     fn compute_packed(&self, step: &Step, operands: &[SlotValues], rows: &Selection) -> Option<SlotValues> {
         // A function's run time could leak information about rows hidden by row-level security.
         if self.eval_context.code.has_policies && !steps::only_compares(&self.eval_context.code, step) {

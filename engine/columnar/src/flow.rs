@@ -14,7 +14,7 @@ pub(crate) enum Selection {
 }
 
 impl Selection {
-    /// Creates a selection from row indices in a batch of `total` rows.
+    /// Creates a selection from row indices in a batch of `batch_rows` rows.
     pub(crate) fn from_indices(rows: Vec<u32>, total: usize) -> Selection {
         if rows.len() == total { Selection::All } else { Selection::Some(rows.into()) }
     }
@@ -96,7 +96,7 @@ pub(crate) struct BatchFlow {
 }
 
 impl BatchFlow {
-    /// Starts the `active` rows at the first step.
+    /// Starts tracking a batch, with `active_rows` at the first step of the program.
     pub(crate) fn new(active: Selection, total: usize) -> BatchFlow {
         BatchFlow { active, total, suspended: Vec::new() }
     }

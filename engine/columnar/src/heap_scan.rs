@@ -42,7 +42,8 @@ pub(crate) struct ScanSource {
     /// The size of the column cache. Zero bypasses the cache.
     pub cache_bytes: usize,
     pub pushdown: Option<Pushdown>,
-    /// Declared after `snapshot`, so that it is dropped after it.
+    /// Registers this scan as a user of the snapshot. It is declared after `snapshot`, so that it is dropped after the
+    /// snapshot.
     pub guard: SnapshotGuard,
 }
 
@@ -108,7 +109,8 @@ impl TaskShare {
 /// A scan of a whole table, or of one task's share of it.
 #[derive(Clone)]
 pub(crate) struct HeapScanExec {
-    /// `None` during a trial translation, which only checks whether the plan can be offloaded.
+    /// The table and snapshot to read, or `None` during a trial translation, which only checks whether the plan can be
+    /// offloaded.
     pub source: Option<ScanSource>,
     /// The columns to read, in attribute order.
     pub columns: Arc<[ColumnId]>,
@@ -155,7 +157,8 @@ impl HeapScanExec {
         }
     }
 
-    /// Returns a copy of the scan split among `tasks` tasks. Each task determines its share when it receives the plan.
+    /// Returns a copy of the scan split among `task_count` tasks. Each task determines its share when it receives the
+    /// plan.
     pub(crate) fn split_among(&self, tasks: usize) -> Self {
         HeapScanExec { share: TaskShare { task: 0, tasks }, ..self.clone() }
     }
@@ -237,7 +240,8 @@ impl ExecutionPlan for HeapScanExec {
     }
 }
 
-/// Makes the stream yield after each [`TIME_SLICE`]. DataFusion's own budget is 128 batches, however long they take.
+/// Makes the stream yield to other tasks after each [`TIME_SLICE`]. DataFusion itself yields only after 128 batches,
+/// however long they take.
 fn with_time_slices(mut batches: PartitionScan) -> impl Stream<Item = Result<RecordBatch>> {
     let mut begun = None;
     stream::poll_fn(move |context| {
@@ -257,7 +261,8 @@ struct PartitionScan {
     scan: HeapScanExec,
     metrics: BaselineMetrics,
     done: bool,
-    /// Declared after `scan`, so that it is dropped after it.
+    /// Registers this partition as a user of the snapshot. It is declared after `scan`, so that it is dropped after the
+    /// snapshot that `scan` holds.
     guard: SnapshotGuard,
 }
 

@@ -124,8 +124,8 @@ pub(crate) fn is_null(column: &Column, negated: bool) -> Column {
     }
 }
 
-/// Returns the comparison that a function performs, for those on `char(n)`, `numeric`, enums, and a date with a
-/// timestamp.
+/// Returns the comparison that a built-in function performs, if it compares `char(n)`, `numeric` or enum values, or a
+/// date with a timestamp.
 pub(crate) fn comparison_of(proc_oid: Oid) -> Option<Comparison> {
     Some(match proc_oid {
         1048 | 1718 | 2340 | 3508 => Comparison::Eq,

@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-/// The bitmap is limited to `BITS_PER_KEY` bits per key, clamped to `MIN_BITS..=MAX_BITS`. If the key range is wider,
-/// keys share bits.
+/// The lower bound on the size limit of a filter's bitmap. The limit is `BITS_PER_KEY` bits per key, clamped to
+/// `MIN_BITMAP_BITS..=MAX_BITMAP_BITS`. If the range of keys is wider than the limit, keys share bits.
 const MIN_BITS: u64 = 1 << 24;
 const BITS_PER_KEY: u64 = 64;
 const MAX_BITS: u64 = 1 << 26;
 /// No filter is built for a build side with more keys than this.
 const MAX_KEYS: usize = 1 << 21;
-/// After this many rows, a filter that passes more than three quarters of them is disabled.
+/// The number of rows after which a join filter is disabled if it has passed more than three quarters of them.
 const TRIAL_ROWS: usize = 1 << 16;
 
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ struct KeyBitmap {
     words: Vec<u64>,
 }
 
-/// For `#[serde(with)]`: serialises only a filter's number, and deserialises to an empty filter with that number.
+/// For `#[serde(with)]`: serialises only a filter's ID, and deserialises to an empty filter with that ID.
 pub(crate) mod by_number {
     use super::KeyFilter;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -2,7 +2,7 @@
 //!
 //! This is the only crate that depends on DataFusion and Arrow. The planner's plan still defines what a statement
 //! computes. [`offload_subtrees`] and [`offload_all`] insert a node above the subtrees that run here, and
-//! [`DataFusion`] runs them when the row executor reaches that node. See `README.md`.
+//! [`DataFusionExecutor`] runs them when the row executor reaches that node. See `README.md`.
 
 mod accumulate;
 mod accumulate_distinct;

@@ -27,13 +27,14 @@ pub(crate) fn limit_of(pool: &dyn MemoryPool) -> usize {
     bytes
 }
 
-/// This last part of the memory is allocated only by fair shares, so that every operator has enough to spill.
+/// The amount of free memory below which each operator is limited to its fair share, so that every operator still has
+/// enough memory to spill.
 const FAIR_SHARE_BYTES: usize = 56 << 20;
 /// The part of `FAIR_SHARE_BYTES` reserved for operators that cannot spill. At most a quarter of the limit is reserved.
 const UNSPILLABLE_RESERVE_BYTES: usize = 8 << 20;
 
-/// Returns the bytes to charge for a request. The merge above the per-thread sorts is exempt: it needs one batch from
-/// each and cannot spill, and the sorts may have taken all memory.
+/// Returns how many of the requested bytes to charge to the pool. The node that merges the per-thread sorts is charged
+/// nothing: it needs one batch from each sort and cannot spill, while the sorts may have taken all memory.
 fn charged_bytes(reservation: &MemoryReservation, bytes: usize) -> usize {
     if reservation.consumer().name().starts_with("SortPreservingMergeExec") { 0 } else { bytes }
 }

@@ -21,7 +21,8 @@ use std::sync::Arc;
 /// An expression that is true for the row pairs that pass a program.
 pub(crate) struct Predicate {
     pub eval_context: Arc<EvalContext>,
-    /// The backend to check for interrupts. While no pair passes, no other node gets a batch at which to check.
+    /// The backend to check for interrupts. The predicate must check for them itself, because as long as no row pair
+    /// passes, no other node receives a batch and so none checks.
     pub backend: Option<Arc<Backend>>,
     pub program: Program,
     /// The slots of the batch's columns.

@@ -32,7 +32,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// DataFusion's nested loop is three times slower with outer batches of less than about 750 rows.
+/// The minimum number of rows in a slice of a batch. DataFusion's nested loop is three times slower with outer batches
+/// of less than about 750 rows.
 const MIN_SLICE_ROWS: usize = 1024;
 
 /// An operation applied to each batch. A node applies its operations in order.
@@ -40,13 +41,14 @@ const MIN_SLICE_ROWS: usize = 1024;
 pub(crate) enum BatchOp {
     /// A one-time filter that reads no columns. If it is not true, the input is never started.
     Once(Program),
-    /// Splits batches into slices and yields between them, so that a reader can receive a cancel request.
+    /// Splits each batch into slices and yields to other tasks between them, so that a read replica that runs the task
+    /// can receive a cancel request.
     Slice,
     /// Keeps only the rows that pass the program.
     Filter(Program),
-    /// Drops rows whose key is not on the build side of a join above.
+    /// Drops the rows whose key fails a join's runtime filter, and so has no match on that join's build side.
     Probe(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
-    /// Adds the keys of a join's build side to its filter. Runs in a single partition.
+    /// Adds the keys of a join's build side to the join's runtime filter. Runs in a single partition.
     Collect(Slot, #[serde(with = "crate::key_filter::by_number")] Arc<KeyFilter>),
     /// Sets a slot to a constant.
     Set(Slot, #[serde(with = "crate::distributed::stored")] Datum),
@@ -155,7 +157,7 @@ pub(crate) fn schema_of(outputs: &[OutputColumn], work: &[BatchOp]) -> SchemaRef
     schema_of_types(types)
 }
 
-/// The n-th aggregate call's FILTER and arguments.
+/// Returns the FILTER and the arguments of the aggregate call with index `call`.
 fn arguments(work: &[BatchOp], call: usize) -> (Option<&Value>, &[(Slot, Repr)]) {
     let mut calls = work.iter().filter_map(|work| match work {
         BatchOp::Arguments { filter, args, .. } => Some((filter.as_ref(), args.as_slice())),

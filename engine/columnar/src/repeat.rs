@@ -14,8 +14,8 @@ use futures_util::{TryStreamExt, stream};
 use std::sync::Arc;
 use std::{fmt, iter};
 
-/// A node that repeats each input group. The last two input columns are the group's total row count and its row count
-/// from the right side.
+/// The node that repeats each input group as often as INTERSECT ALL or EXCEPT ALL requires. The last two input columns
+/// are the group's total row count and its row count from the right side.
 #[derive(Debug)]
 pub(crate) struct RepeatExec {
     pub input: Arc<dyn ExecutionPlan>,

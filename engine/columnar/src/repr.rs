@@ -85,7 +85,8 @@ impl Repr {
         })
     }
 
-    /// The Arrow type. Offsets have 64 bits, so that no concatenation of batches can overflow them.
+    /// Returns the Arrow type for this layout. Offsets have 64 bits, so that no concatenation of batches can overflow
+    /// them.
     pub(crate) fn data_type(self) -> DataType {
         match self {
             Repr::Bool => DataType::Boolean,

@@ -12,7 +12,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Runs a single-partition input: the original plan the first time, and afterwards copies with their state reset.
+/// A node that allows a single-partition input to be executed more than once. The first execution runs the original
+/// plan, and later ones run copies of it with their state reset.
 #[derive(Debug)]
 pub(crate) struct RerunExec {
     input: Arc<dyn ExecutionPlan>,

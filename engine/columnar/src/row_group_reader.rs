@@ -39,17 +39,18 @@ pub(crate) struct RowGroupReader {
     decoder: BlockDecoder,
     /// The columns to read, in attribute order.
     requested: Arc<[ColumnId]>,
-    /// The blocks of the row groups that have not been started.
+    /// The blocks of the row groups that the reader has not started to read.
     blocks: Range<BlockNo>,
     cache_bytes: usize,
     /// Whether rows must be returned in table order.
     pub in_order: bool,
-    /// The partition's range, if other partitions may steal the last blocks.
+    /// The scan partition's range of row groups, if other partitions may steal work from its end.
     pub range: Option<PartitionRange>,
-    /// Whether a row group with a changed block is refreshed immediately.
+    /// Whether a cached row group is refreshed as soon as one of its blocks has changed, instead of reading the changed
+    /// blocks from heap pages for a while.
     always_refresh: bool,
-    /// The pushdown for row groups that bypass the cache, and the backend to check for interrupts while they return no
-    /// rows.
+    /// The filter that storage nodes apply to row groups that bypass the cache, and the backend to check for interrupts
+    /// as long as it rejects all rows.
     pub pushdown: Option<(Pushdown, Arc<Backend>)>,
     /// The rest of the current row group, to be read after the blocks that the decoder is working on.
     pending: VecDeque<RowSource>,
@@ -62,7 +63,8 @@ struct CacheFill {
     view: ScanView,
     /// The row group being built. It starts with the cached columns that are not being decoded.
     row_group: RowGroup,
-    /// The existing version that the new columns are added to. `None` if a block has changed.
+    /// The cached version of the row group that the new columns are added to, or `None` if a block has changed since
+    /// that version.
     current: Option<Arc<RowGroupVersion>>,
     columns: Vec<ColumnId>,
     batch_rows: Vec<usize>,
@@ -136,8 +138,8 @@ impl RowGroupReader {
         Ok(())
     }
 
-    /// Queues the sources of a row group's rows, and returns the number of blocks served from the cache. Returns `None`
-    /// if all blocks still have to be read.
+    /// Looks up a row group in the column cache, and queues the sources of its rows. Returns the number of blocks
+    /// served from the cache, or `None` if all blocks must be read from heap pages.
     fn consult_cache(&mut self, blocks: Range<BlockNo>) -> PgResult<Option<usize>> {
         let first = blocks.start;
         let view = ScanView { snapshot: self.snapshot, changed_at: self.heap.last_changes(blocks.clone())? };
@@ -179,8 +181,8 @@ impl RowGroupReader {
         Ok(None)
     }
 
-    /// Queues the valid blocks to be read from the cache and the others from heap pages, alternating between the two if
-    /// order matters.
+    /// Queues the reads for a row group that has partly changed: the valid blocks from the cache, and the others from
+    /// heap pages. If row order matters, it alternates between the two to keep table order.
     fn queue_patched_read(
         &mut self,
         held: &RowGroup,
@@ -283,8 +285,8 @@ pub fn prewarm(
     Ok(blocks)
 }
 
-/// Refreshes a table's columns that are cached in memory, and loads the same columns for the row groups that follow.
-/// Row groups are skipped unless the instance `is_idle`.
+/// Refreshes a table's columns that are cached in memory, and loads the same columns for the row groups that follow. A
+/// row group is skipped if `is_idle` returns false, meaning that the instance is busy.
 ///
 /// # Errors
 /// Fails if reading the table fails or the statement is cancelled.

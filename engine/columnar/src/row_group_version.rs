@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Packing one column of a row group takes about as long as decoding this many blocks.
 const BLOCKS_PER_PACKING: usize = 8;
 
-/// The state of a row group as one scan sees it.
+/// A scan's snapshot LSN and the last change to each block of a row group, which together determine which cached blocks
+/// the scan can use.
 pub(crate) struct ScanView {
     pub snapshot: Lsn,
     /// The LSN of each block's last change.
@@ -17,14 +18,15 @@ pub(crate) struct ScanView {
 #[derive(Clone, Copy)]
 pub(crate) struct CachedBlock {
     pub rows: usize,
-    /// The LSN of the block's last change when it was decoded. `None` if it had rows whose visibility may differ for a
-    /// later snapshot.
+    /// The LSN of the block's last change at the time that it was decoded. `None` if the block had rows whose
+    /// visibility may differ for a later snapshot, so that the cached rows cannot be reused.
     valid_at: Option<Lsn>,
-    /// Snapshots at or after this LSN see exactly these rows, as long as the block is unchanged.
+    /// The LSN from which on snapshots see exactly the cached rows of the block, as long as the block is unchanged.
     visible_from: Lsn,
 }
 
-/// The rows of a row group at one point in time. Columns of the same version line up row by row.
+/// Describes which rows a row group's cached columns contained at one point in time. Columns with the same version have
+/// the same rows in the same order.
 #[derive(Default)]
 pub(crate) struct RowGroupVersion {
     pub blocks: Vec<CachedBlock>,
@@ -40,7 +42,8 @@ impl CachedBlock {
 }
 
 impl ScanView {
-    /// Describes a block that has just been decoded, given the result of [`redoubt_access::HeapScan::enter`] for it.
+    /// Describes a block that has just been decoded, given the result of [`redoubt_access::HeapScan::seek_to_block`]
+    /// for it.
     pub(crate) fn decoded_block(&self, at: usize, (rows, is_settled): (usize, bool)) -> CachedBlock {
         CachedBlock { rows, valid_at: is_settled.then_some(self.changed_at[at]), visible_from: self.snapshot }
     }
@@ -69,8 +72,8 @@ impl RowGroupVersion {
         self.blocks.len().max(view.changed_at.len()) - same
     }
 
-    /// Whether to keep reading changed blocks from heap pages. That is done until it has cost about as much as splicing
-    /// them into the columns.
+    /// Whether a scan should read the changed blocks from heap pages instead of refreshing the cached columns. Counts
+    /// those reads, and returns true until they have cost about as much as a refresh.
     pub(crate) fn is_worth_patching(&self, changed: usize, columns: usize) -> bool {
         self.blocks_patched.fetch_add(changed, Ordering::Relaxed) < BLOCKS_PER_PACKING * columns.max(1)
     }

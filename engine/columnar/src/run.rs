@@ -44,7 +44,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// Rows per batch.
+/// The number of rows in a batch.
 pub(crate) const BATCH_ROWS: usize = 8192;
 /// The number of result batches that can be queued for the session before the plan blocks.
 const MAX_QUEUED_BATCHES: usize = 2;
@@ -285,8 +285,9 @@ impl Offload for DataFusion {
         Ok(Box::new(running))
     }
 
-    /// Allows fallback to the row executor after two errors. One is out of memory: sizes were only estimated, and the
-    /// row executor can spill. The other is an unsupported subquery, which can depend on its rows.
+    /// Whether the row executor may take over after this error. Two errors allow it. One is running out of memory,
+    /// because sizes were only estimated and the row executor can spill. The other is an unsupported subquery, because
+    /// that may become apparent only from the subquery's rows.
     fn allows_fallback(&self, error: &PgError) -> bool {
         !self.forced && [code::OUT_OF_MEMORY, code::FEATURE_NOT_SUPPORTED].contains(&error.code())
     }
@@ -334,7 +335,8 @@ struct RunningSubtree {
     row: usize,
     /// An error that occurred before a row was requested. The next fetch reports it.
     pending_error: Option<PgError>,
-    /// See [`Translator::evaluates_eagerly`].
+    /// Whether the subtree computes values that the row executor might skip, so that an error in one need not fail the
+    /// statement.
     evaluates_eagerly: bool,
 }
 

@@ -11,7 +11,8 @@ use redoubt_plan::program::SiteId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The session values that a subtree needs.
+/// The values that an offloaded subtree needs from the session, such as settings and enum labels. They are fetched
+/// before the subtree starts.
 #[derive(Default)]
 pub(crate) struct SessionRequests {
     /// Calls of strict functions, each with the slots of its arguments, which are constants or parameters.

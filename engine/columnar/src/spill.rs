@@ -81,7 +81,7 @@ impl io::Write for SpillFileHandle {
         self.0.lock().append(bytes).map_err(io::Error::other)
     }
 
-    /// Does nothing, since readers can see the buffered tail.
+    /// Does nothing, since readers of the file also see the bytes that are still buffered.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -39,7 +39,8 @@ use std::sync::Arc;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
-/// How much of an input is buffered before it is written to buckets, if memory is plentiful.
+/// The maximum amount of an input that is buffered before it is written to spill files. Less is buffered if memory is
+/// scarce.
 const MAX_BUFFER_BYTES: usize = 2 << 20;
 
 pub(crate) struct SpillingExec {

@@ -69,7 +69,8 @@ fn decode_all(decoder: &mut BlockDecoder, columns: &[ColumnId]) -> PgResult<Opti
     Ok(None)
 }
 
-/// Creates a version from `blocks`, keeping the old version's batch length, which wide rows may have shortened.
+/// Creates a row group version that describes `blocks`. It keeps the number of rows per batch of the old version, which
+/// may be lower than usual because the rows are wide.
 fn new_version(blocks: Vec<CachedBlock>, old: &RowGroupVersion) -> RowGroupVersion {
     let most = if let [first, _, ..] = old.batch_rows[..] { first } else { BATCH_ROWS };
     let rows: usize = blocks.iter().map(|block| block.rows).sum();

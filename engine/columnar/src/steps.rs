@@ -156,7 +156,7 @@ pub(crate) fn compute(
     }
 }
 
-/// Returns the greatest or the least of the values that are not null.
+/// Returns the greatest or the least of the values that are not NULL.
 fn greatest_or_least(values: &[Datum], type_oid: redoubt_functions::Oid, greatest: bool) -> Datum {
     let best = values.iter().filter(|value| !value.is_null()).reduce(|best, value| {
         let order = compare::cmp(type_oid, value, best);
@@ -247,7 +247,8 @@ fn layout(type_oid: Oid) -> PgResult<Repr> {
     Repr::for_type(type_oid).ok_or_else(|| unsupported_step("a result of this type"))
 }
 
-/// Returns the error for a step that translation accepted by mistake, which is better than a wrong result.
+/// Returns the error for a step that cannot be computed here, although translation accepted it. Failing is better than
+/// returning a wrong result.
 fn unsupported_step(what: &str) -> PgError {
     PgError::unsupported(format!("{what} in DataFusion"))
 }

@@ -17,7 +17,7 @@ use redoubt_exec::RowSupplier;
 use redoubt_plan::{NodeId, Slot};
 use std::sync::{Arc, OnceLock};
 
-/// A batch ends when its values reach about this size.
+/// The approximate maximum size of the values in one batch.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// The rows that the row executor supplies for one plan node.

@@ -23,10 +23,11 @@ pub(crate) fn prepare_thread() {
     redoubt_functions::memory::set_wait_hook(|wait| tokio::task::block_in_place(wait));
 }
 
-/// The conditions that stop a subtree's tasks: an interrupt of the session, or the end of the subtree's execution.
+/// The conditions that stop an offloaded subtree's tasks: an interrupt of the session, or the end of the subtree's
+/// execution.
 ///
-/// The second is needed because the session clears an interrupt when it reports it, and a task that never yields cannot
-/// be aborted.
+/// Checking for interrupts alone would not be enough, because the session clears an interrupt when it reports it, and a
+/// task that never yields cannot be aborted.
 pub(crate) struct SubtreeInterrupts {
     backend: Arc<Backend>,
     has_ended: AtomicBool,

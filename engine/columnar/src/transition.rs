@@ -78,7 +78,7 @@ pub(crate) struct TransitionAccumulator {
     bytes: usize,
 }
 
-/// The assumed size of an internal state, since states do not report their size.
+/// The assumed size of an aggregate state of type `internal`, since such states do not report their size.
 const STATE_BYTES: usize = 160;
 
 impl TransitionAccumulator {

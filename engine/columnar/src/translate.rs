@@ -67,7 +67,7 @@ pub(crate) type OpenSource<'a> = &'a dyn Fn(NodeId, Oid) -> PgResult<ScanSource>
 /// A translated subtree: its DataFusion node, and the slot that each output column belongs to.
 pub(crate) struct TranslatedNode {
     pub exec: Arc<dyn ExecutionPlan>,
-    /// `None` for columns that no parent node reads, such as keys.
+    /// The slot and layout of each output column, or `None` for a column that no parent node reads, such as a key.
     pub columns: Vec<Option<(Slot, Repr)>>,
 }
 
@@ -76,7 +76,8 @@ pub(crate) struct Translator<'a> {
     plan: &'a Plan,
     eval_context: Arc<EvalContext>,
     backend: Option<Arc<Backend>>,
-    /// `None` during a trial translation, which only checks whether the subtree can be translated.
+    /// The callback that opens tables, or `None` during a trial translation, which only checks whether the subtree can
+    /// be translated.
     open: Option<OpenSource<'a>>,
     partitions: usize,
     /// The readers that the plan may be distributed across.

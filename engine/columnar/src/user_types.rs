@@ -10,10 +10,10 @@ use redoubt_plan::Plan;
 use redoubt_version::is_built_in;
 use std::collections::BTreeMap;
 
-/// See [`Plan::base_types`].
+/// A map from each domain to its base type, and from each enum type to `anyenum`; see [`Plan::base_types`].
 pub(crate) type BaseTypes = BTreeMap<Oid, Oid>;
 
-/// Fills in [`Plan::base_types`].
+/// Returns the plan with [`Plan::base_types`] filled in, which resolves the domains and enums that it uses.
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.

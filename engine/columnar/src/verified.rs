@@ -127,7 +127,8 @@ pub(crate) fn is_verified(proc_oid: Oid) -> bool {
 mod tests {
     use super::*;
 
-    /// Functions outside the library either need the session or are not implemented.
+    /// Tests that every listed function is implemented in `redoubt_functions`. A function that is not either needs the
+    /// session or is not implemented at all.
     #[test]
     fn listed_functions_are_in_the_function_library() {
         let mut rows = include_str!("../../catalog/facts/pg_proc.tsv").lines().map(|row| row.split('\t'));

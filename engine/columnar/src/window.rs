@@ -154,8 +154,8 @@ impl WindowExec {
     }
 }
 
-/// Returns the memory to reserve for a batch. It counts twice, since the batches and their concatenation briefly
-/// coexist.
+/// Returns the memory to reserve for a batch. The batch counts twice, since the input batches and their concatenation
+/// briefly coexist.
 fn needed_bytes(batch: &RecordBatch) -> usize {
     2 * get_record_batch_memory_size(batch) + ROW_OVERHEAD_BYTES * batch.num_rows()
 }

@@ -70,7 +70,8 @@ impl PartitionRange {
 mod tests {
     use super::*;
 
-    /// `turns` lists the order in which partitions read a row group. A partition that has ended gets no more.
+    /// Lets the partitions each read one row group, in the order listed in `turns`, and checks which row groups they
+    /// get. A partition that has ended gets no more.
     fn check(all: Range<u32>, partitions: usize, turns: &str, expect: &str) {
         let shares = ScanRanges::default();
         let runs: Vec<PartitionRange> =

@@ -31,7 +31,7 @@ const MAX_REPAIRED_ROWS: usize = 10_000;
 
 /// A table to be checked.
 pub struct Table {
-    /// `pg_class.oid`.
+    /// The table's OID.
     pub oid: Oid,
     /// The quoted, schema-qualified name.
     pub name: String,
@@ -208,9 +208,9 @@ fn constraint_target(kind: &'static str, row: &PgConstraint, task: Task) -> Chec
     CheckTarget { kind, name: quote_identifier(&row.conname), task }
 }
 
-/// Locks all relations that `task` reads and returns a scope taken under those locks, or `None` if the table was
-/// dropped. Never waits for a lock while holding another, so that a check cannot make a migration the victim of a
-/// deadlock.
+/// Locks all relations that a check reads, and returns a `StatementScope` created under those locks, or `None` if the
+/// table was dropped. It never waits for a lock while holding another, so that a check cannot make a migration the
+/// victim of a deadlock.
 fn lock_for_task(tx: Transaction<'_>, table: Oid, task: Task) -> PgResult<Option<StatementScope<'_>>> {
     let (mode, mut held) = (LockMode::AccessShare, Vec::new());
     loop {

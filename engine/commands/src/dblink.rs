@@ -140,7 +140,7 @@ impl<'a> Call<'a> {
         self.with_link(|link| Ok(DblinkResult::new(self.run(link, &sql, &doing)?, link)))
     }
 
-    /// Closes a cursor. Closing the last one commits the transaction if [`Call::open`] started it.
+    /// Closes a cursor. Closing the last one commits the transaction if [`DblinkCall::open`] started it.
     pub fn close(&self) -> PgResult<Datum> {
         let cursor = self.args[0].as_str()?;
         let doing = format!("closing cursor \"{cursor}\"");
@@ -169,7 +169,7 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Returns 1 if [`Call::get_result`] would wait.
+    /// Returns 1 if [`DblinkCall::get_result`] would wait.
     pub fn is_busy(&self) -> PgResult<Datum> {
         self.with_link(|link| Ok(Datum::Int4(poll(link)?.into())))
     }
@@ -301,7 +301,8 @@ impl DblinkResult {
     }
 }
 
-/// Returns whether the connection is busy. A lost connection is not; reading its result reports the error.
+/// Returns whether the connection is busy. A lost connection does not count as busy, so that reading its result reports
+/// the error.
 fn poll(link: &mut Link) -> PgResult<bool> {
     link.remote.poll().or_else(|error| if is_connection_lost(&error) { Ok(false) } else { Err(error) })
 }

@@ -139,12 +139,13 @@ pub(crate) fn is_domain(scope: &StatementScope<'_>, type_oid: Oid) -> PgResult<b
     Ok(scope.catalog().require_type_info(type_oid)?.typtype == 'd')
 }
 
-/// Removes the error's position unless [`DeletionBehavior::DefinitionErrorPositions`] is on.
+/// Removes an error's position in the statement text, unless [`Behavior::DefinitionErrorPositions`] is on.
 fn keep_position_if_enabled(error: PgError) -> PgError {
     if Behavior::DefinitionErrorPositions.is_on() { error } else { redoubt_analyze::without_position(error) }
 }
 
-/// Like [`creation_target`], with the error messages for a relation.
+/// Resolves the schema and persistence of a new relation like [`creation_target`], but with the error messages for a
+/// relation.
 pub(crate) fn relation_creation_target(
     scope: &StatementScope<'_>,
     name: &ObjectName,

@@ -10,7 +10,7 @@ pub(crate) fn maintenance_workers(tx: Transaction<'_>) -> Workers {
 
 /// Returns the memory limit for a maintenance operation, in bytes.
 pub(crate) fn maintenance_memory_bytes(tx: Transaction<'_>) -> usize {
-    /// PostgreSQL raises a lower `autovacuum_work_mem` to this.
+    /// The minimum value of `autovacuum_work_mem`. As in PostgreSQL, a lower setting is raised to it.
     const MIN_KIB: usize = 1024;
     let is_automatic = tx.state.transaction_stats.borrow().is_automatic;
     let own = usize::try_from(tx.settings.int(Parameter::AutovacuumWorkMem)).ok().filter(|_| is_automatic);

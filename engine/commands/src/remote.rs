@@ -76,8 +76,8 @@ impl RemoteConnection {
         RemoteConnection::open(&RemoteConnection::with_defaults(tx, info), parameters)
     }
 
-    /// Like [`RemoteConnection::connect`], for running a user's own statements: the server's settings are left
-    /// unchanged, and notifications are collected.
+    /// Connects and authenticates for running a user's own statements. Unlike [`RemoteConnection::connect`], it leaves
+    /// the server's settings unchanged, and collects notifications.
     pub(crate) fn connect_without_setup(
         tx: Transaction<'_>,
         info: &ConnectionInfo,
@@ -150,8 +150,8 @@ impl RemoteConnection {
         self.query_into(sql, None)
     }
 
-    /// Like [`RemoteConnection::query`]. If `each` is given, rows are passed to it instead of being collected in the
-    /// result.
+    /// Runs statements like [`RemoteConnection::query`]. If `each` is given, rows are passed to it instead of being
+    /// collected in the result.
     pub(crate) fn query_into(&mut self, sql: &str, each: Option<RowCallback<'_>>) -> PgResult<RemoteResult> {
         self.is_busy = true;
         self.send(Query::new(sql.into()))?;

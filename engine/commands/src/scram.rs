@@ -27,7 +27,7 @@ const PREFIX: &str = "SCRAM-SHA-256$";
 pub struct Verifier {
     /// The number of key derivation iterations.
     pub iterations: u32,
-    /// The salt.
+    /// The salt of the key derivation.
     pub salt: Vec<u8>,
     /// The hash of the client key, used to verify the client's proof.
     pub stored_key: [u8; KEY_BYTES],
@@ -140,7 +140,8 @@ pub fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; KEY_BYTES] {
     context.sign().as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// PBKDF2 with HMAC-SHA-256 and one block of output (RFC 8018): RFC 5802's `Hi`.
+/// Derives the salted password, which is RFC 5802's function `Hi`: PBKDF2 with HMAC-SHA-256 and one block of output
+/// (RFC 8018).
 pub fn derive(password: &[u8], salt: &[u8], iterations: u32) -> [u8; KEY_BYTES] {
     let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
     let mut key = [0; KEY_BYTES];
@@ -162,7 +163,7 @@ pub fn from_base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// The example of RFC 7677, section 3.
+    /// Checks the derived keys against the example in RFC 7677, section 3.
     #[test]
     fn keys_match_the_rfc_example() {
         let salt = from_base64("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();

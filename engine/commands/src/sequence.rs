@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 pub const SEQUENCE_ROW_TID: Tid = Tid { block: 0, slot: 1 };
 /// An upper bound on the size of the encoded row.
 pub const MAX_ROW_BYTES: usize = 96;
-/// How many values PostgreSQL logs ahead: `log_cnt` counts down from it.
+/// The number of values that PostgreSQL logs in advance (`SEQ_LOG_VALS`). `log_cnt` counts down from it.
 const LOGGED_AHEAD: i64 = 32;
 
 static COLUMNS: LazyLock<TupleDesc> = LazyLock::new(|| {
@@ -32,9 +32,9 @@ static COLUMNS: LazyLock<TupleDesc> = LazyLock::new(|| {
 /// The contents of a sequence's data row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceRow {
-    /// The column `last_value`.
+    /// The sequence's `last_value` column.
     pub last_value: i64,
-    /// The column `log_cnt`.
+    /// The sequence's `log_cnt` column, which in PostgreSQL counts the values left until the next WAL record.
     pub log_cnt: i64,
     /// Whether `last_value` has already been returned by `nextval`.
     pub is_called: bool,
@@ -135,7 +135,7 @@ fn exhausted_error(of: &PgSequence, name: &str) -> PgError {
 /// The session's cached state for one sequence.
 #[derive(Clone, Copy, Debug)]
 pub struct UsedSequence {
-    /// The storage that `last` and `cached` come from.
+    /// The sequence storage that the reserved values came from.
     pub node: RelNode,
     /// The value that `nextval` last returned in this session, if any.
     pub current: Option<i64>,
@@ -217,7 +217,7 @@ mod tests {
         assert_eq!(shown.join(", "), expect);
     }
 
-    /// Expected values are what PostgreSQL 15 shows for the same definitions.
+    /// Checks the reserved values against those that PostgreSQL 15 shows for the same definitions.
     #[test]
     fn reserved_values_follow_the_sequence_parameters() {
         let start = SequenceRow::starting_at;

@@ -3,8 +3,8 @@
 use redoubt_error::PgResult;
 use redoubt_statement::transaction::Transaction;
 
-/// A series of transactions run by one command. Ending one requires `&mut`, so nothing borrowed from it can be used in
-/// the next.
+/// A series of transactions run by one command. Ending a transaction requires `&mut`, so nothing borrowed from it can
+/// be used in the next one.
 pub trait TransactionSteps {
     /// Returns the current transaction.
     fn tx(&self) -> Transaction<'_>;

@@ -173,7 +173,7 @@ pub(crate) fn relkind_plural(kind: char) -> &'static str {
     }
 }
 
-/// Returns the privileges of which any one allows locking in this mode.
+/// Returns the privileges that allow locking a table in this mode. Any one of them is enough.
 fn privileges_allowing(mode: LockMode) -> Privileges {
     let changes = Privileges::UPDATE.union(Privileges::DELETE).union(Privileges::TRUNCATE);
     Privileges::MAINTAIN.union(match mode {

@@ -54,8 +54,8 @@ struct Options {
     workers: Option<usize>,
     process_toast: bool,
     process_main: bool,
-    /// Whether ONLY_DATABASE_STATS was specified. Those statistics are the oldest unfrozen transaction IDs, which never
-    /// change here.
+    /// Whether ONLY_DATABASE_STATS was specified. It updates only the oldest unfrozen transaction IDs, which never
+    /// change in Redoubt.
     only_database_stats: bool,
     buffer_limit_pages: Option<u32>,
     /// Whether this is an autovacuum run.

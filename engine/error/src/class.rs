@@ -5,35 +5,35 @@ use crate::{PgError, PgResult, Severity, code};
 /// The error class given by the first two characters of a SQLSTATE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClass {
-    /// `08`
+    /// SQLSTATE class `08`: connection exception.
     ConnectionException,
-    /// `0A`
+    /// SQLSTATE class `0A`: feature not supported.
     FeatureNotSupported,
-    /// `21`
+    /// SQLSTATE class `21`: cardinality violation.
     CardinalityViolation,
-    /// `22`
+    /// SQLSTATE class `22`: data exception.
     DataException,
-    /// `23`
+    /// SQLSTATE class `23`: integrity constraint violation.
     IntegrityConstraintViolation,
-    /// `3F`
+    /// SQLSTATE class `3F`: invalid schema name.
     InvalidSchemaName,
-    /// `40`
+    /// SQLSTATE class `40`: transaction rollback.
     TransactionRollback,
-    /// `42`
+    /// SQLSTATE class `42`: syntax error or access rule violation.
     SyntaxOrAccessRule,
-    /// `53`
+    /// SQLSTATE class `53`: insufficient resources.
     InsufficientResources,
-    /// `54`
+    /// SQLSTATE class `54`: program limit exceeded.
     ProgramLimitExceeded,
-    /// `55`
+    /// SQLSTATE class `55`: object not in prerequisite state.
     ObjectNotInPrerequisiteState,
-    /// `57`
+    /// SQLSTATE class `57`: operator intervention.
     OperatorIntervention,
-    /// `58`
+    /// SQLSTATE class `58`: system error.
     SystemError,
-    /// `72`
+    /// SQLSTATE class `72`: snapshot failure.
     SnapshotFailure,
-    /// `XX`
+    /// SQLSTATE class `XX`: internal error.
     InternalError,
     /// Any class that no caller needs to distinguish.
     Other,

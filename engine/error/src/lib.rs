@@ -74,15 +74,15 @@ pub struct Report {
     pub position: Option<usize>,
     /// The call context, one line per level.
     pub context: Option<String>,
-    /// Schema of the object concerned.
+    /// The name of the schema that the error is about.
     pub schema: Option<String>,
-    /// Table concerned.
+    /// The name of the table that the error is about.
     pub table: Option<String>,
-    /// Column concerned.
+    /// The name of the column that the error is about.
     pub column: Option<String>,
-    /// Data type concerned.
+    /// The name of the data type that the error is about.
     pub data_type: Option<String>,
-    /// Constraint concerned.
+    /// The name of the constraint that the error is about.
     pub constraint: Option<String>,
     /// The internally generated query (such as one in a function) that the report refers to, and the byte offset in it.
     pub internal_query: Option<(String, Option<usize>)>,
@@ -127,13 +127,13 @@ impl Source {
 }
 
 impl PgError {
-    /// An `ERROR` with a code and a primary message.
+    /// Creates an `ERROR` report with a SQLSTATE and a primary message.
     #[track_caller]
     pub fn new(code: SqlState, message: impl Into<String>) -> Self {
         Self::report(Severity::Error, code, message)
     }
 
-    /// A report of any severity.
+    /// Creates a report of the given severity.
     #[track_caller]
     pub fn report(severity: Severity, code: SqlState, message: impl Into<String>) -> Self {
         PgError(Box::new(Report {
@@ -203,7 +203,7 @@ impl PgError {
         self
     }
 
-    /// Sets the byte offset into the statement, unless a deeper level has already set one.
+    /// Sets the error position, a byte offset into the statement, unless the error already has one.
     pub fn at(mut self, position: Option<usize>) -> Self {
         if self.0.position.is_none() {
             self.0.position = position;
@@ -279,8 +279,8 @@ impl PgError {
         self
     }
 
-    /// Marks the error as hard: it occurred while a value was being parsed, but does not mean that the value is
-    /// invalid.
+    /// Marks the error as one that must end the statement even where invalid input is tolerated. Use it for an error
+    /// that occurs while a value is parsed but does not mean that the value is invalid.
     pub fn hard(mut self) -> Self {
         self.0.is_hard = true;
         self
@@ -302,7 +302,7 @@ impl PgError {
         &self.0.message
     }
 
-    /// All fields.
+    /// Returns all fields of the report.
     pub fn fields(&self) -> &Report {
         &self.0
     }

@@ -52,7 +52,7 @@ pub(crate) fn new_states(calls: &[AggCall], x: &Exec<'_>) -> Box<[CallState]> {
 }
 
 impl<'a> Exec<'a> {
-    /// Adds the current row to a call's state. Any growth of the state is charged to `held`.
+    /// Adds the current row to an aggregate call's state. Any growth of the state is charged to `reservation`.
     #[inline(always)]
     pub(crate) fn accumulate(
         &mut self,
@@ -102,7 +102,7 @@ impl<'a> Exec<'a> {
         self.transition_from(call, call.args.index() + 1, state)
     }
 
-    /// Like `transition`, with the arguments in the frame slots starting at `first`.
+    /// Runs an aggregate call's transition function on the arguments in the frame slots starting at `first_arg_slot`.
     #[inline(always)]
     fn transition_from(&mut self, call: &'a AggCall, first: usize, state: &mut CallState) -> PgResult<()> {
         if call.strict && self.has_null_argument(call, first) {
@@ -272,8 +272,8 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// For a hypothetical-set aggregate, passes the transition function how each row compares with the hypothetical row
-    /// and with the previous row.
+    /// Aggregates the sorted rows of a hypothetical-set aggregate. For each row, it passes to the transition function
+    /// how that row compares with the hypothetical row and with the previous row.
     fn aggregate_hypothetical(
         &mut self,
         call: &'a AggCall,

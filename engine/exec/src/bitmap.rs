@@ -5,22 +5,23 @@
 
 use redoubt_access::Tid;
 
-/// A set of rows of one table, grouped by page. After insertions it must be [normalised](Bitmap::normalize) before it
-/// is read.
+/// A set of rows of one table, grouped by page. After insertions it must be [normalised](TidBitmap::normalize) before
+/// it is read.
 #[derive(Debug, Default)]
 pub(crate) struct Bitmap {
     /// The bitmap words. Once normalised, they are in ascending order, and a lossy page has only one.
     words: Vec<BitmapWord>,
-    /// The number of words already consumed by `pop`.
+    /// The number of words already consumed by `pop_page`.
     consumed: usize,
-    /// The set is normalised automatically when it has more words than this, which bounds its memory.
+    /// The number of words above which the set is normalised (sorted and merged) automatically, which bounds its
+    /// memory.
     max_words: usize,
     /// The maximum number of exact (not lossy) pages.
     max_exact_pages: usize,
     exact_pages: usize,
 }
 
-/// The bits for 64 slots of one page. Bit `n` represents slot `64 * (number - 1) + n`.
+/// The bits for 64 slots of one page. Bit `n` represents slot `64 * (word_number - 1) + n`.
 #[derive(Clone, Copy, Debug)]
 struct BitmapWord {
     block: u32,
@@ -42,8 +43,8 @@ impl BitmapWord {
 const LOSSY: u16 = 0;
 /// The approximate memory used per page.
 const PAGE_BYTES: usize = 96;
-/// Unordered rows take a word each until the set is normalised, so that is done at this many words even if memory is
-/// plentiful.
+/// The number of words at which the set is normalised (sorted and merged) even if memory is plentiful. Until then, each
+/// row that is inserted out of order takes a word of its own.
 const MAX_UNSORTED_WORDS: usize = 1 << 16;
 const WORD_BITS: u16 = 64;
 

@@ -98,7 +98,8 @@ pub(crate) fn search<'a>(
     Ok(found)
 }
 
-/// The signature bits that a search requires in entries built with one set of parameters.
+/// The signature bits that a bloom index entry must have to match a search. They are valid for the entries that were
+/// built with the same index parameters.
 struct SearchSignature {
     parameters: Vec<u8>,
     signature: Vec<u8>,

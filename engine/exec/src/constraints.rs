@@ -90,7 +90,8 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Whether the new row satisfies the current partition constraint, if that has been narrowed since planning.
+    /// Whether the new row satisfies the table's current partition constraint. It is checked only for a default
+    /// partition that has lost values to a new partition since the statement was planned.
     fn fits_narrowed_bound(&self, node: &ModifyTable) -> PgResult<bool> {
         let relations = self.ctx.storage.relations;
         if !node.write_info.relation.class.relispartition || !relations.is_narrowed(node.relid) {

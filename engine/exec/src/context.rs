@@ -38,7 +38,7 @@ pub struct Storage<'a> {
     pub txn: &'a Txn,
     /// The statement's snapshot.
     pub snapshot: Snapshot,
-    /// Opens tables by OID.
+    /// The interface to the session and catalogs, which opens tables by OID.
     pub relations: &'a dyn Relations,
     /// The statement's limits for memory and temporary files.
     pub work: WorkLimits,
@@ -121,11 +121,11 @@ pub trait Relations {
     /// Fails if `run` fails or the catalogs cannot be read.
     fn as_owner_of(&self, relid: Oid, run: &mut dyn FnMut() -> PgResult<()>) -> PgResult<()>;
 
-    /// Passes the next rows of a foreign table to `take`, and returns whether there may be more. `cursor` is `None` on
-    /// the first call.
+    /// Passes the next rows of a foreign table to `on_row`, and returns whether there may be more. `cursor` is `None`
+    /// on the first call.
     ///
     /// # Errors
-    /// Returns any error from the foreign data wrapper or from `take`.
+    /// Returns any error from the foreign data wrapper or from `on_row`.
     fn read_foreign(
         &self,
         read: &ForeignRead<'_>,
@@ -170,8 +170,8 @@ pub trait Relations {
         run: &mut dyn FnMut(&mut crate::Execution) -> PgResult<bool>,
     ) -> PgResult<bool>;
 
-    /// Returns a foreign key's copies in partitions with a pending detach, and locks those partitions. They keep the
-    /// key once detached.
+    /// Returns the copies of a foreign key in the partitions that are being detached concurrently, and locks those
+    /// partitions. They matter because such a partition keeps the foreign key after it is detached.
     ///
     /// # Errors
     /// Fails if locking or reading the catalogs fails.
@@ -191,7 +191,7 @@ pub trait Relations {
     /// Returns any planning error.
     fn compile(&self, expr: &Expr, desc: &TupleDesc) -> PgResult<RowEvaluator>;
 
-    /// Returns the events deferred to the end of the transaction.
+    /// Returns the trigger events and constraint checks that are deferred to the end of the transaction.
     fn deferred_events(&self) -> &RefCell<DeferredEvents>;
 
     /// Returns a function's volatility and side effects, or `None` if it has been dropped.

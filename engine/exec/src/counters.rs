@@ -11,17 +11,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The numbers of rows changed in one table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeCounts {
-    /// Rows inserted.
+    /// The number of rows inserted.
     pub inserted: u64,
-    /// Rows updated.
+    /// The number of rows updated.
     pub updated: u64,
-    /// The updates that needed no new index entries (HOT updates).
+    /// The number of updates that needed no new index entries (HOT updates).
     pub hot_updated: u64,
-    /// The updates whose new version is on another page.
+    /// The number of updates whose new row version is on another page.
     pub new_page_updated: u64,
-    /// Rows deleted.
+    /// The number of rows deleted.
     pub deleted: u64,
-    /// The dead versions that updates have pruned.
+    /// The number of dead row versions that updates have pruned.
     pub pruned: u64,
 }
 
@@ -72,16 +72,16 @@ impl Exec<'_> {
 /// A transaction's scan counters for one table or index.
 #[derive(Clone, Copy, Default)]
 pub struct ScanCounts {
-    /// See [`Count::Scans`].
+    /// The number of scans started ([`Count::Scans`]).
     pub scans: u64,
-    /// See [`Count::Returned`].
+    /// The number of rows returned by sequential scans, or of entries returned by index scans ([`Count::Returned`]).
     pub returned: u64,
-    /// See [`Count::Fetched`].
+    /// The number of live rows fetched through an index ([`Count::Fetched`]).
     pub fetched: u64,
 }
 
-/// The counters of a transaction's finished scans, by storage number. Scan nodes keep a reference, because they have no
-/// context when they end.
+/// The counters of a transaction's finished scans, by relation file number. Each scan node keeps a reference to them,
+/// because it has no execution context when it ends and has to add its counts.
 #[derive(Clone, Default)]
 pub struct TransactionScans(Arc<Mutex<FxHashMap<u32, ScanCounts>>>);
 
@@ -105,8 +105,8 @@ impl TransactionScans {
     }
 }
 
-/// The counters of one scan node. They are added to the relation's statistics when a run ends, so that each row costs
-/// only a non-atomic addition.
+/// The statistics counters of one scan node. They are added to the relation's statistics only when the execution ends,
+/// so that counting a row costs just a non-atomic addition.
 #[derive(Default)]
 pub(crate) struct NodeScanCounters {
     relation: Option<Arc<Relation>>,

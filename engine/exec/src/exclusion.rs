@@ -17,16 +17,16 @@ use redoubt_txn::Xid;
 
 /// An existing row that conflicts with a new one.
 pub struct ConflictingRow {
-    /// The TID of its live version.
+    /// The TID of the conflicting row's live version.
     pub tid: Tid,
-    /// Its values for the index's columns.
+    /// The conflicting row's values for the index's columns.
     pub values: Vec<Datum>,
     /// The in-progress transaction, if any, whose outcome decides whether the row is live.
     pub in_progress_xid: Option<Xid>,
 }
 
-/// Searches for a row, other than `own`, that conflicts with these values of the index's columns. `read` extracts the
-/// same columns from a candidate row.
+/// Searches for a row, other than the one at `new_row_tid`, that conflicts with these values of the index's columns.
+/// `read` extracts the same columns from a candidate row.
 ///
 /// # Errors
 /// Fails if reading rows fails or an operator raises an error.
@@ -80,7 +80,8 @@ pub fn find_conflicting_row(
 pub enum ConflictSearch {
     /// A GiST search with the constraint's operators.
     Gist(Box<GistSearch>),
-    /// An equality search. Equality is the only B-tree or hash operator that is its own commutator.
+    /// An equality search in a B-tree or hash index. No other operator needs support there, since an exclusion operator
+    /// must be its own commutator.
     Equal(Box<BTreeScan>),
 }
 

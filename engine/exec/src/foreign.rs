@@ -33,7 +33,7 @@ pub enum ForeignProgress {
 pub struct ForeignChange<'a> {
     /// The foreign table's OID.
     pub relid: Oid,
-    /// See [`ForeignRead::user`].
+    /// The user whose privileges apply. 0 means the current user.
     pub user: Oid,
     /// Whether this is an INSERT, UPDATE or DELETE.
     pub operation: CommandType,

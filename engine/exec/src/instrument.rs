@@ -20,7 +20,7 @@ struct NodeInstrumentation {
     stats: NodeStats,
     /// Whether the node has been called since it was last started.
     running: bool,
-    /// The time in this loop until the first call returned.
+    /// The time that the node took to return from its first call in the current loop.
     first_row_time: Duration,
     /// The total time in this loop.
     loop_time: Duration,

@@ -122,8 +122,8 @@ pub(crate) trait Interpreter<'a>: Sized {
     }
 }
 
-/// Runs the steps, starting at `at`, that need only the frame and cannot fail. Returns the index of the first other
-/// step, or of a conjunct that is not true.
+/// Runs steps from index `at` on, as long as they need only the frame and cannot fail. Returns the index at which it
+/// stopped: that of a step of another kind, or of a filter condition that is not true.
 #[inline(always)]
 pub(crate) fn run_plain_steps(steps: &[Step], mut at: usize, frame: &mut [Datum]) -> usize {
     while let Some(step) = steps.get(at) {

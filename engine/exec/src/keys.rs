@@ -11,7 +11,7 @@ use rustc_hash::FxHasher;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// Whether two key values belong to the same group. Two NULLs do.
+/// Whether two key values belong to the same group. Two NULLs count as equal.
 #[inline]
 pub(crate) fn same_key(x: &Exec<'_>, equality: &KeyEquality, left: &Datum, right: &Datum) -> PgResult<bool> {
     match (left, right) {

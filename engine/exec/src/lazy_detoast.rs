@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The heaps that contain an execution's TOASTed values that have not been read, by storage number.
+/// The tables from which an execution may still have to fetch TOASTed values, by relation file number.
 pub(crate) type ToastSources = BTreeMap<u32, Arc<Heap>>;
 
 /// Decodes a column's stored value. `stored` is `None` if the row was written before the column was added.
@@ -34,7 +34,7 @@ pub(crate) fn read_column(
 }
 
 impl Exec<'_> {
-    /// Reads columns of a row into their slots. TOASTed values are not fetched for slots where `needs_outer_row` is
+    /// Reads columns of a row into their slots. TOASTed values are not fetched for slots where `is_deferred` returns
     /// true.
     #[inline]
     pub(crate) fn deform_partial(
@@ -130,7 +130,7 @@ impl Exec<'_> {
         Ok(found)
     }
 
-    /// Writes a whole row.
+    /// Writes all values of a row to its slots.
     pub(crate) fn set_row(&mut self, row: RowSlots, values: &[Datum]) {
         self.frame[row.plus(0).index()..][..values.len()].clone_from_slice(values);
     }

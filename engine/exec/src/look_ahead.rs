@@ -28,7 +28,7 @@ pub(crate) struct LookAhead {
     add_lookups: AddLookups,
     /// The count of cache misses when the last row was returned to the consumer.
     misses_at_last_row: Option<ColdReads>,
-    /// Created when the consumer first misses the cache.
+    /// The rows computed ahead of time. The buffer is created when the consuming node first misses the buffer cache.
     buffer: Option<Box<LookAheadBuffer>>,
 }
 
@@ -36,9 +36,10 @@ pub(crate) struct LookAhead {
 struct LookAheadBuffer {
     window: ReadAhead,
     is_allowed: Option<bool>,
-    /// The input's live slots for each buffered row. Restoring the last row leaves them as the input expects.
+    /// The buffered rows, each as the values of the input's live slots. Once the last one has been restored, the slots
+    /// are again as the input left them, so that it can resume.
     rows: VecDeque<Vec<Datum>>,
-    /// Set if the input ended or failed after these rows.
+    /// How the input ended after the buffered rows, normally or with an error. `None` if it has not ended.
     end: Option<PgResult<()>>,
 }
 
@@ -47,7 +48,7 @@ impl LookAhead {
         LookAhead { input, consumer, add_lookups, misses_at_last_row: None, buffer: None }
     }
 
-    /// See [`PlanState::next`].
+    /// Produces the input's next row, from the look-ahead buffer if it has one; see [`PlanState::next`].
     #[inline]
     pub(crate) fn next(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         let was_cold = self.misses_at_last_row.is_some_and(ColdReads::has_increased)
@@ -61,7 +62,7 @@ impl LookAhead {
         found
     }
 
-    /// See [`PlanState::rescan`].
+    /// Discards the buffered rows and restarts the input; see [`PlanState::rescan`].
     pub(crate) fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()> {
         self.misses_at_last_row = None;
         if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
@@ -70,7 +71,7 @@ impl LookAhead {
         self.input.rescan(x, changed)
     }
 
-    /// See [`PlanState::reset`].
+    /// Ends the current run and prepares the input for the next; see [`PlanState::reset`].
     pub(crate) fn reset(&mut self, plan: &redoubt_plan::Plan) {
         self.misses_at_last_row = None;
         if self.buffer.take().is_some_and(|early| matches!(early.end, Some(Err(_)))) {
@@ -122,8 +123,8 @@ impl LookAhead {
     }
 }
 
-/// Ignores a non-transient error from work that only selects pages to prefetch. The real work will raise it, if it is
-/// ever done.
+/// Ignores a non-transient error from work that only selects pages to prefetch. If the row is later processed for real,
+/// the same error is raised then.
 pub(crate) fn ignore_prefetch_error(result: PgResult<()>) -> PgResult<()> {
     propagate_transient(result).map(drop)
 }

@@ -28,10 +28,11 @@ pub(crate) trait Node: Send {
     fn rescan(&mut self, x: &mut Exec<'_>, changed: &SlotSet) -> PgResult<()>;
 
     /// Ends a run that had no error, possibly before the last row. The node resets its children and then behaves like a
-    /// new one. Returns false if it cannot, in which case a new node is built.
+    /// new one. Returns false if it cannot be reset, in which case a new node is built.
     ///
-    /// It may keep state derived from the plan, the catalogs and the user, such as open tables, and small buffers. It
-    /// must not keep any pin, snapshot, value, reservation or file, or anything about a transaction or its locks.
+    /// The node may keep small buffers, and state derived from the plan, the catalogs and the user, such as open
+    /// tables. It must not keep any pin, snapshot, value, reservation or file, or anything about a transaction or its
+    /// locks.
     fn reset(&mut self, _plan: &Plan) -> bool {
         false
     }
@@ -56,7 +57,7 @@ pub(crate) struct PlanState {
     has_projection: bool,
     /// Whether some columns are decoded only after the filter. See [`Node::finish_row`].
     defers_columns: bool,
-    /// Whether none of the three flags above is set, so that the node's rows are returned unchanged.
+    /// Whether the node has no filter, no projection and no deferred columns, so that its rows are returned unchanged.
     is_pass_through: bool,
     watch: InterruptWatch,
     node: Box<dyn Node>,
@@ -68,8 +69,8 @@ impl PlanState {
         PlanState::wrap(plan, id, build(plan, id))
     }
 
-    /// Builds the state for a recheck, in which scans return the execution's candidate rows, except those of the
-    /// `searched` FROM items.
+    /// Builds the node state for an EvalPlanQual recheck. Each scan returns only the single row being rechecked, except
+    /// the scans of the FROM items in `rescanned_items`, which run normally.
     pub(crate) fn for_recheck(plan: &Plan, id: NodeId, recheck: &Recheck, searched: &[usize]) -> PlanState {
         let state: Box<dyn Node> = match recheck.marked_range(plan, id) {
             Some(range) if searched.contains(&range) => build(plan, id),
@@ -103,7 +104,8 @@ impl PlanState {
         }
     }
 
-    /// See [`Node::scanned_row`].
+    /// Returns the table and TID of the last row produced, if the node is a scan or passes a scan's rows straight
+    /// through.
     pub(crate) fn scanned_row(&self) -> Option<TableRow> {
         self.node.scanned_row()
     }
@@ -184,7 +186,7 @@ impl PlanState {
         self.node.rescan(x, changed)
     }
 
-    /// See [`Node::reset`].
+    /// Ends the current run, and prepares the node and its children for the next; see [`Node::reset`].
     #[inline]
     pub(crate) fn reset(&mut self, plan: &Plan) {
         if !self.node.reset(plan) {

@@ -17,10 +17,10 @@ pub type RowSupplier<'a> =
 
 /// An executor to which subtrees can be offloaded.
 pub trait Offload {
-    /// Starts the subtree at `node`. `frame` contains the outer values that it reads.
+    /// Starts executing the subtree at `node`. `frame` contains the outer values that the subtree reads.
     ///
     /// # Errors
-    /// `0A000` for a subtree that it cannot run, and any error from opening tables or from `supplier`.
+    /// `0A000` for a subtree that this executor cannot run, and any error from opening tables or from `supplier`.
     fn start(
         &self,
         plan: &Arc<Plan>,

@@ -46,8 +46,8 @@ impl IndexLocks<'_> {
         }
     }
 
-    /// Locks the keys of a GIN search. Every row that it finds has one of them; a search that requires no key scans the
-    /// table.
+    /// Takes predicate locks on the keys that a GIN search looks up. That is enough because every row that the search
+    /// finds has one of those keys. A search that requires no key scans the table instead.
     pub(crate) fn lock_gin_search(&self, queries: &[(usize, GinQuery)]) {
         if self.reader.is_some() {
             queries

@@ -112,12 +112,14 @@ enum OperandKind {
     DateAndTimestamp,
 }
 
-/// An always-true condition, used for one that is harmless but cannot be tested in storage.
+/// An always-true condition. It replaces a condition that has no side effects and cannot fail, but that storage nodes
+/// cannot evaluate.
 const UNTESTED: Condition = Condition::All(Vec::new());
 
 impl PushdownTranslator<'_> {
-    /// Returns a condition that holds whenever the expression is true or, with `is_negated`, false. Returns `None`
-    /// unless the expression is known to have no side effects and raise no errors.
+    /// Translates an expression to a condition that holds whenever the expression is true (or, with `is_negated`,
+    /// whenever it is false). Returns `None` unless the expression is known to have no side effects and raise no
+    /// errors.
     fn condition(&self, expr: &Expr, is_negated: bool, depth: u32) -> Option<Condition> {
         let join = |is_all: bool, terms| {
             if is_all != is_negated { Condition::All(terms) } else { Condition::Any(terms) }
@@ -179,7 +181,8 @@ impl PushdownTranslator<'_> {
         }
     }
 
-    /// Recognises a built-in comparison, and returns the outcomes for which it is true or, with `is_negated`, false.
+    /// Recognises a built-in comparison operator. Returns the kind of its operands, and a bit mask of the orderings
+    /// (less, equal, greater) for which it is true or, with `is_negated`, false.
     fn operator(&self, call: &Call, is_negated: bool) -> Option<(OperandKind, u8)> {
         use Comparison::{Eq, Ge, Gt, Le, Lt, Ne};
         let (operands, comparison) = match call.proc_oid as usize {
@@ -232,7 +235,8 @@ fn comparison(column: u16, operands: OperandKind, passing: u8, value: &Datum) ->
     Condition::Compare { column, passing, value, is_padded: operands == OperandKind::BlankPadded }
 }
 
-/// Strips COLLATE, and relabelling between string types, which is the only kind known to check and change nothing.
+/// Strips COLLATE clauses and binary-compatible casts between string types from an expression. Other casts are kept,
+/// because they might check or change the value.
 fn strip_relabels(mut expr: &Expr) -> &Expr {
     use redoubt_functions::types::{BPCHAR, TEXT, VARCHAR};
     loop {

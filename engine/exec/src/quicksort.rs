@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 
 /// Runs shorter than this are sorted by insertion.
 const INSERTION_MAX: usize = 7;
-/// For longer runs than this, the pivot is the median of three medians.
+/// The slice length above which the pivot is the median of three medians.
 const NINTHER_MIN: usize = 40;
 
 /// Sorts in place.

@@ -22,9 +22,10 @@ use redoubt_plan::range::RangeKind;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// The single row that a FROM item returns during a recheck. An item that was null-extended by an outer join has none.
+/// The single row that a FROM item returns during an EvalPlanQual recheck. An item that was null-extended by an outer
+/// join has none.
 pub(crate) struct Candidate {
-    /// The item's range-table entry.
+    /// The range table index of the FROM item.
     item: usize,
     /// The table that contains the row, or 0 if the item is not a table.
     table: Oid,
@@ -46,15 +47,18 @@ struct SavedStates {
 }
 
 impl Candidate {
-    /// Creates a candidate from a version of a table's row.
+    /// Creates the row that a FROM item returns during a recheck, from a version of a table's row.
     pub(crate) fn from_version(item: usize, table: Oid, tid: Tid, row: &FetchBuf) -> Candidate {
         Candidate { item, table, row: CandidateRow::Version(tid, row.bytes().to_vec()) }
     }
 }
 
 impl<'a> Exec<'a> {
-    /// Reruns `input` over the rows that its current row was built from, substituting the `newer` ones. If that returns
-    /// a row, it replaces the current one, which is saved in `original` unless that already contains an earlier row.
+    /// Performs an EvalPlanQual recheck: reruns `input` over just the rows that its current row was built from, with
+    /// the `newer` versions substituted.
+    ///
+    /// If that produces a row, it replaces the current row in the slots. The current row is first saved in `original`,
+    /// unless an earlier row is already saved there.
     #[cold]
     pub(crate) fn recheck(
         &mut self,
@@ -84,8 +88,8 @@ impl<'a> Exec<'a> {
         Ok(true)
     }
 
-    /// Whether the candidates join to form a row of `input`. For a union whose marked row does not join, its other rows
-    /// are tried.
+    /// Whether the rows being rechecked still join to form a row of `input`. If the row that a UNION ALL originally
+    /// contributed no longer joins, the union's other rows are tried.
     fn join_candidates(&mut self, input: NodeId, recheck: &Recheck) -> PgResult<bool> {
         let mut found = PlanState::for_recheck(self.plan, input, recheck, &[]).next(self)?;
         let mut searched = Vec::new();
@@ -129,7 +133,8 @@ impl<'a> Exec<'a> {
         Ok(())
     }
 
-    /// Removes and returns the states that depend on these slots, since they contain results for the original row.
+    /// Removes and returns the states of the subqueries and WITH queries that depend on these slots, since they contain
+    /// results for the row from before the recheck.
     fn take_dependent_states(&mut self, slots: &SlotSet) -> SavedStates {
         let plan = self.plan;
         let depends = |root: NodeId| plan.nodes[root.index()].external.intersects(slots);
@@ -169,7 +174,8 @@ impl<'a> Exec<'a> {
         }
     }
 
-    /// Loads an item's candidate row as the scan `id` of `range` would. Returns false if that scan would not find it.
+    /// Loads the row being rechecked for the FROM item `range` into the slots, as the scan node `id` would. Returns
+    /// false if that scan would not find the row.
     fn load_candidate(&mut self, id: NodeId, range: usize) -> PgResult<bool> {
         let (plan, candidates) = (self.plan, self.candidates.clone().expect("a row is being checked again"));
         let item = plan.ranges[range].parent.unwrap_or(range);
@@ -213,12 +219,13 @@ impl<'a> Exec<'a> {
     }
 }
 
-/// Replaces a scan during a recheck, and returns the candidate row.
+/// A node that replaces a scan during an EvalPlanQual recheck, and returns only the row being rechecked.
 pub(crate) struct CandidateScan {
     id: NodeId,
     range: usize,
     is_done: bool,
-    /// The real scan of a lateral union. It reads the other items' columns, so it may no longer produce its marked row.
+    /// The real scan, if the FROM item is a LATERAL union. Such a union reads the columns of other items, so it may no
+    /// longer produce the row that it originally contributed.
     lateral: Option<Box<dyn Node>>,
 }
 

@@ -27,9 +27,10 @@ use std::sync::Arc;
 /// The trigger or index that an event is for.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum EventSource {
-    /// A user trigger, which gets whole rows, or a foreign key trigger, which gets the key columns.
+    /// An event for the trigger with this OID. It carries whole rows for a user trigger, and only the key columns for a
+    /// foreign key trigger.
     Trigger(Oid),
-    /// The index of a deferrable constraint, which gets the index's columns.
+    /// An event for the index of a deferrable constraint. It carries the values of the index's columns.
     Index(Oid),
 }
 
@@ -102,8 +103,11 @@ impl EventProcessor<'_> {
         self.fire_after_statement(u64::MAX)
     }
 
-    /// Processes one event. A foreign key's other table is locked only now, and may have been altered since the
-    /// statement was planned. The event itself may come from a table that is newer than the statement.
+    /// Processes one event.
+    ///
+    /// The table at the other end of a foreign key is locked only at this point, so it may have been altered since the
+    /// statement was planned. The event may also come from a table that was created after the statement began. In those
+    /// cases the event is processed with the current catalogs.
     fn fire(&mut self, event: &RowEvent) -> PgResult<()> {
         let (txn, relations) = (self.ctx.storage.txn, self.ctx.storage.relations);
         // The event must see the effects of the statement and of earlier events.

@@ -47,24 +47,25 @@ impl RowEvaluator {
     }
 }
 
-/// A [`RowProgram`] of one expression, linked into a shared frame. It reads its first columns in place, for example
-/// from a routine's variables, and uses its own region of the frame for all other slots.
+/// A [`RowProgram`] of one expression, relocated so that it runs in a frame that it shares with others. It reads its
+/// first columns in place, for example from a routine's variables, and uses its own region of the frame for all other
+/// slots.
 pub struct LinkedProgram {
     source: Arc<RowProgram>,
     program: Program,
     array_caches: Vec<Option<ArrayCache>>,
     region: Range<usize>,
-    /// The slots of the columns that are stored in the program's own region.
+    /// The slots, in the program's own region of the frame, for the columns that are not read in place.
     own_columns: Range<usize>,
-    /// The slots to clear after each run. A second reference to a large value would force its owner to copy it before
-    /// changing it.
+    /// The slots to clear after each run. If they kept a second reference to a large value, the variable that owns the
+    /// value would have to copy it before changing it.
     temporaries: Vec<usize>,
     output: usize,
 }
 
 impl LinkedProgram {
-    /// Links a program into `frame`. `columns` gives the slots of its first columns. The region of `replaced` is reused
-    /// if it is large enough.
+    /// Relocates a program into the shared `frame`. `columns` gives the slots in which its first columns already are.
+    /// The frame region of the `replaced` program is reused if it is large enough.
     pub fn new(
         source: Arc<RowProgram>,
         columns: &[usize],
@@ -97,12 +98,13 @@ impl LinkedProgram {
         LinkedProgram { source, program, array_caches: arrays, region, own_columns, temporaries, output }
     }
 
-    /// Returns the program that this was linked from.
+    /// Returns the original program, from before it was relocated into the shared frame.
     pub fn source(&self) -> &Arc<RowProgram> {
         &self.source
     }
 
-    /// Returns the slots in which the remaining columns must be stored before each run.
+    /// Returns the slots in which the caller must store, before each run, the columns that the program does not read in
+    /// place.
     #[inline]
     pub fn own_columns(&self) -> Range<usize> {
         self.own_columns.clone()

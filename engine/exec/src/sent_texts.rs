@@ -20,8 +20,8 @@ impl SentTexts {
         Self { first_slot: plan.first_column.index(), bytes: Vec::new(), ranges }
     }
 
-    /// Returns the text of a column (0-based), whose datum is then NULL. If this returns `None`, the datum has the
-    /// value.
+    /// Returns the stored text of a result column (0-based), if it was copied here; the column's datum is then NULL.
+    /// Returns `None` if the value is in the datum as usual.
     #[inline]
     pub fn get(&self, column: usize) -> Option<&[u8]> {
         let place = self.ranges.get(column)?.as_ref()?;

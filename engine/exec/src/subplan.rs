@@ -21,7 +21,8 @@ pub(crate) struct SubPlanState {
     /// The subquery's value, if it is cached.
     value: Option<Datum>,
     hashed: Option<HashedSubPlan>,
-    /// For a repeatable subquery, the last outer values and its result for them.
+    /// The outer values of the last evaluation and the result for them, if the subquery always gives the same result
+    /// for the same values.
     last: Option<(Vec<Datum>, Datum)>,
 }
 
@@ -38,7 +39,8 @@ impl SubPlanState {
 struct HashedSubPlan {
     /// The rows without NULLs.
     rows: RowSet,
-    /// The rows that contain a NULL. They can only make the result NULL.
+    /// The subquery's rows that contain a NULL. They never make the ANY test true, but may make it NULL instead of
+    /// false.
     with_nulls: RowStore,
     /// The memory reserved for the rows with NULLs, which do not spill.
     reservation: Reservation,
@@ -234,7 +236,8 @@ impl<'a> Exec<'a> {
         if is_found { Ok(Datum::Bool(true)) } else { self.probe_with_nulls(hashed, &slots, test, false) }
     }
 
-    /// Compares row by row when NULLs are involved. Returns NULL if some comparison is NULL.
+    /// Evaluates a hashed ANY subquery by comparing with its rows one by one, which is needed when either side contains
+    /// a NULL. Returns NULL if no comparison is true and some comparison is NULL.
     fn probe_with_nulls(
         &mut self,
         hashed: &mut HashedSubPlan,

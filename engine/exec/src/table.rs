@@ -23,10 +23,10 @@ pub(crate) struct TableReader {
     pub table: OpenTable,
     /// The table's columns as of planning.
     pub desc: TupleDesc,
-    /// The last row returned.
+    /// The table OID and TID of the last row returned.
     pub last: Cell<Option<TableRow>>,
-    /// A row with at least this many columns can use the `IS_PLAIN` fast path of [`deform`]. [`usize::MAX`] if that is
-    /// not known.
+    /// The minimum number of stored columns that a row needs in order to use the `IS_PLAIN` fast path of [`deform`].
+    /// [`usize::MAX`] if the fast path is not known to be usable.
     fast_path_min_natts: usize,
 }
 
@@ -184,8 +184,10 @@ fn deform_sending(
     deform::<true>(tuple, desc, columns, frame, Some(sending))
 }
 
-/// Decodes columns of a row into slots. `IS_PLAIN` asserts that the row has all of these columns, that none was
-/// dropped, and that only timestamps may be stored under an earlier type.
+/// Decodes columns of a row into slots.
+///
+/// `IS_PLAIN` selects a fast path. It may be set only if the row has all of these columns, none of them was dropped,
+/// and no column other than a timestamp may have been stored under an earlier type.
 #[inline(always)]
 fn deform<const IS_PLAIN: bool>(
     tuple: TupleRef<'_>,
@@ -264,7 +266,8 @@ pub(crate) fn load_row_version(x: &mut Exec<'_>, id: NodeId, tid: Tid, bytes: &[
     reader.load_row(scan, tid, tuple.into(), x)
 }
 
-/// Returns a table's row as one composite value, of the type of the FROM item that the table is scanned for.
+/// Returns a table's row as one composite value. Its type is the row type of the FROM item, which may be an ancestor of
+/// the scanned table.
 pub(crate) fn whole_row_value(mut fields: Vec<Datum>, desc: &TupleDesc, scan: &ScanColumns) -> Datum {
     if let Some(item) = &scan.parent_row {
         let value = |attno: &i16| match attno {

@@ -22,8 +22,9 @@ impl TableValue for SharedStore {
 }
 
 impl TupleStore {
-    /// Returns single-column rows as a function's result set, whose only item is the store itself. A scan that reads
-    /// the set several times then needs no copy, which could fail after the function has had its side effects.
+    /// Converts a store of single-column rows into a function's result set, whose only item is the store itself. A scan
+    /// that reads the set several times can then share the store. Copying it instead could fail after the function has
+    /// already had its side effects.
     pub fn into_shared_set(self) -> Rows {
         Box::new(std::iter::once(Ok(Datum::Table(Arc::new(SharedStore(Mutex::new(self)))))))
     }
@@ -66,8 +67,8 @@ impl TransitionTable {
     }
 }
 
-/// Locks the store, ignoring poisoning. Only the session's own thread takes the lock, so nothing reads on after a
-/// panic.
+/// Locks the store, ignoring poisoning. That is safe because only the session's own thread takes the lock, and it does
+/// not use the store again after a panic.
 fn lock(store: &SharedStore) -> MutexGuard<'_, TupleStore> {
     store.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -112,11 +112,11 @@ pub(crate) struct TableTriggerState {
     is_named: bool,
     /// The events that the statement performs on the table. An INSERT with ON CONFLICT DO UPDATE has two.
     events: Vec<StatementEventState>,
-    /// The end of the event queue when this part of the statement ended, which is where its AFTER STATEMENT triggers
-    /// fire.
+    /// The end position of the event queue when this part of the statement (its main query, a WITH query or a foreign
+    /// key action) ended. Its AFTER STATEMENT triggers fire when processing reaches that position.
     ended_at: u64,
-    /// Whether the AFTER STATEMENT triggers have fired. The entry is kept so that a later action does not repeat the
-    /// BEFORE STATEMENT triggers.
+    /// Whether the table's AFTER STATEMENT triggers have fired. The entry is kept afterwards, so that a later foreign
+    /// key action does not fire the BEFORE STATEMENT triggers again.
     has_fired: bool,
     /// The user who makes the changes.
     user: Oid,
@@ -128,8 +128,8 @@ struct StatementEventState {
     /// The columns that the statement assigns.
     assigned: Arc<[i16]>,
     transition_tables: ChangedRows,
-    /// For each AFTER STATEMENT trigger, whether it was due to fire when the last part of the statement with this event
-    /// ended.
+    /// For each AFTER STATEMENT trigger, whether it is to fire. This is decided each time that a part of the statement
+    /// (its main query, a WITH query or a foreign key action) with this event ends.
     should_fire: Vec<(Oid, bool)>,
     /// Whether a row trigger has seen the transition tables. Further changes then count as a new statement.
     is_closed: bool,
@@ -363,8 +363,8 @@ impl<'a> Exec<'a> {
         )))
     }
 
-    /// Called when a part of the statement has changed its last row. Evaluates the conditions of its AFTER STATEMENT
-    /// triggers.
+    /// Evaluates the conditions of a table's AFTER STATEMENT triggers. Called when a part of the statement (its main
+    /// query, a WITH query or a foreign key action) has changed its last row.
     pub(crate) fn end_statement_part(&mut self, node: &ModifyTable) -> PgResult<()> {
         let is_it = |part: &TableTriggerState| {
             part.is_named && part.ended_at == u64::MAX && Arc::ptr_eq(&part.rules, &node.write_info)
@@ -452,8 +452,9 @@ impl EventProcessor<'_> {
         named.flat_map(|touched| &mut touched.events).find(|done| done.event == event && !done.is_closed)
     }
 
-    /// Closes and returns the transition tables for a row trigger. These are the oldest ones, since those of earlier
-    /// events were dropped with their statement triggers.
+    /// Returns the transition tables for a row trigger, and closes them so that further changes go to new ones. The
+    /// right tables are the oldest remaining ones for this table and event, since earlier ones were dropped when their
+    /// statement triggers fired.
     fn close_transition_tables(&mut self, table: Oid, event: TriggerEvent) -> Option<&ChangedRows> {
         let is_it = |part: &TableTriggerState| {
             part.is_named && part.rules.relid == table && part.events.iter().any(|done| done.event == event)
@@ -471,8 +472,8 @@ impl EventProcessor<'_> {
         Some(&done.transition_tables)
     }
 
-    /// Merges in the state from one part of the statement, so that AFTER STATEMENT triggers fire once per table and
-    /// event.
+    /// Merges in the trigger state from one part of the statement, such as a foreign key action, so that AFTER
+    /// STATEMENT triggers fire once per table and event.
     pub(crate) fn merge_trigger_tables(&mut self, tables: Vec<TableTriggerState>) -> PgResult<()> {
         let ctx = self.ctx;
         for mut touched in tables.into_iter().filter(|touched| touched.is_named) {
@@ -533,8 +534,8 @@ impl EventProcessor<'_> {
             .fire_queued(relations, user)
     }
 
-    /// Fires the AFTER STATEMENT triggers of the tables that the statement names, for the parts that had ended when the
-    /// queue reached `position`.
+    /// Fires the AFTER STATEMENT triggers of the tables that the statement names. Only the parts of the statement (main
+    /// query, WITH queries, foreign key actions) that had ended by event queue position `position` are included.
     pub(crate) fn fire_after_statement(&mut self, position: u64) -> PgResult<()> {
         if self.trigger_tables.is_empty() {
             return Ok(());

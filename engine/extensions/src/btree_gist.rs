@@ -18,7 +18,7 @@ pub(crate) const EXTENSION: Extension = Extension {
     define,
 };
 
-/// The types that get an operator class. `btree_gin` also has classes for all of them.
+/// The types for which `btree_gist` defines an operator class. `btree_gin` has classes for all of them as well.
 #[rustfmt::skip]
 pub(crate) const ORDERED_TYPES: &[&str] = &[
     "anyenum", "bit", "bool", "bpchar", "bytea", "cidr", "date", "float4", "float8", "inet", "int2", "int4",
@@ -109,8 +109,9 @@ fn key_to_integer(key: &[u8]) -> u128 {
     key.iter().skip(1).fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
-/// Returns a lower bound on the distance between two integer keys. It subtracts more than rounding can add, so that all
-/// entries whose distances round to the same value are found before any of them is returned.
+/// Returns a lower bound on the distance between two integer keys. The bound is reduced by more than any rounding
+/// error, so that a nearest-neighbor scan finds all entries whose distances round to the same value before it returns
+/// any of them.
 fn min_integer_distance(low: &[u8], high: &[u8]) -> f64 {
     key_to_integer(high).saturating_sub(key_to_integer(low)) as f64 * (1.0 - 4.0 * f64::EPSILON)
 }

@@ -44,7 +44,8 @@ struct CronFields {
 }
 
 impl CronSchedule {
-    /// A clock jump larger than this is treated as a correction: schedules continue from the new time.
+    /// The largest clock jump that the scheduler compensates for. A larger jump is treated as a clock correction, and
+    /// schedules continue from the new time.
     pub const CLOCK_CORRECTION_US: i64 = 180 * MINUTE_US;
 
     /// Parses a schedule.
@@ -75,8 +76,8 @@ impl CronSchedule {
         })
     }
 
-    /// Returns the largest backward clock jump for which the job is not repeated, but waits until the clock reaches the
-    /// time of its last run again.
+    /// Returns how far the clock may jump backward without this job being repeated. After a jump of up to this size,
+    /// the job waits until the clock reaches the time of its last run again.
     pub fn clock_tolerance_us(&self) -> i64 {
         match &self.0 {
             ScheduleKind::Seconds(_) => 0,

@@ -167,14 +167,15 @@ fn distance(metric: Metric, a: &Cube, b: &Cube) -> f64 {
     metric.combine(a.zip_sides(b).map(|(a, b)| a.gap(b)))
 }
 
-/// Implements `->`, which numbers the coordinates of the first corner and then those of the second.
+/// Implements the `->` operator, which returns coordinate `number` of a cube. The first corner's coordinates are
+/// numbered first, then those of the second.
 fn coordinate(cube: &Cube, number: i32) -> PgResult<f64> {
     get_one_based(&cube.corners().concat(), number)
         .ok_or_else(|| array_subscript_error(format!("cube index {number} is out of bounds")))
 }
 
-/// Implements `~>`, which numbers the lower and the upper bound of each dimension in turn. A negative `number` negates
-/// the result.
+/// Implements the `~>` operator, which returns bound `number` of a cube. The lower and the upper bound of each
+/// dimension are numbered in turn. A negative `number` negates the result.
 fn bound(cube: &Cube, number: i32) -> PgResult<f64> {
     let at = number
         .unsigned_abs()

@@ -51,7 +51,7 @@ pub struct BaseType {
     pub is_string: bool,
     /// The delimiter between elements in arrays of this type.
     pub delimiter: char,
-    /// `pg_type.typstorage`.
+    /// The type's TOAST storage strategy (`pg_type.typstorage`).
     pub storage: char,
     pub comment: Option<&'static str>,
 }
@@ -59,7 +59,8 @@ pub struct BaseType {
 pub struct Domain {
     pub name: &'static str,
     pub base: &'static str,
-    /// Check constraints, as (name, condition). Conditions are SQL, written as for [`Definition::sql_function`].
+    /// The domain's CHECK constraints, as (name, condition). Conditions are SQL, written as for
+    /// [`ExtensionDefinition::sql_function`].
     pub checks: &'static [(&'static str, &'static str)],
 }
 
@@ -79,8 +80,8 @@ pub struct Function {
     pub code: Option<ExtensionSymbol>,
     /// For a function written in SQL, the expression that it returns.
     pub body: Option<&'static str>,
-    /// A suffix for the function's symbol. It is set when databases that have not updated the extension must not get
-    /// the new implementation.
+    /// A suffix that is appended to the function's symbol (`pg_proc.prosrc`). It gives a changed implementation a new
+    /// symbol, so that databases that have not updated the extension do not use it.
     pub symbol_suffix: &'static str,
     pub volatility: char,
     pub strict: bool,
@@ -96,7 +97,7 @@ pub struct Function {
     pub view_arguments: Option<&'static str>,
     /// Whether `PUBLIC` may execute the function.
     pub is_public: bool,
-    /// False for a stub that only raises error `0A000`.
+    /// Whether the function is implemented. False for a stub that only raises error `0A000`.
     pub is_implemented: bool,
 }
 
@@ -245,8 +246,8 @@ impl Definition {
         self.function(&format!("{name}_ne({name}, {name}) bool"), unequal).comparison("<>", "<>", "=", "neq");
     }
 
-    /// Declares the remaining comparison operators and their B-tree operator class. They compare the values' keys, and
-    /// their functions are named `PREFIX_lt` and so on.
+    /// Declares a B-tree operator class, and its comparison operators other than `=` and `<>`. They compare the values'
+    /// sort keys, and their functions are named `PREFIX_lt` and so on.
     pub fn btree_class(
         &mut self,
         class: &str,
@@ -257,8 +258,8 @@ impl Definition {
         self.btree_class_with_collation::<false>(class, name, prefix, operators)
     }
 
-    /// Like [`Definition::btree_class`], but if `COLLATED` is true the keys are compared as text under the call's
-    /// collation.
+    /// Like [`ExtensionDefinition::btree_class`], but if `COLLATED` is true the sort keys are compared as text under
+    /// the call's collation.
     pub(crate) fn btree_class_with_collation<const COLLATED: bool>(
         &mut self,
         class: &str,
@@ -467,8 +468,8 @@ pub fn compare_values(a: &Datum, b: &Datum) -> std::cmp::Ordering {
     compare::cmp(0, a, b)
 }
 
-/// Like [`compare_values`], but if `COLLATED` is true, uses the call's collation, or the database's if the inputs'
-/// collations conflict.
+/// Compares two values of an extension type. If `COLLATED` is true, they are compared as text under the call's
+/// collation, or the database's if the inputs' collations conflict.
 pub(crate) fn compare_with_collation<const COLLATED: bool>(
     ctx: &CallContext<'_>,
     a: &Datum,

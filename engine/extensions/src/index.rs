@@ -1,12 +1,13 @@
-//! Support for the two kinds of operator class that extension types are indexed with. Both may return false positives,
-//! so rows are rechecked.
+//! Support for the two kinds of operator class that extension types are indexed with: by bounds and by terms. Both may
+//! return false positives, so rows are rechecked.
 
 use redoubt_error::{PgError, code};
 use redoubt_functions::extension::{ExtensionType, TypeIo};
 
 pub(crate) use redoubt_functions::{bounds, terms};
 
-/// The implementation shared by all placeholder key types of operator classes.
+/// The implementation shared by the placeholder types that the catalogs show as the key types of operator classes.
+/// These types have no values.
 pub(crate) static PLACEHOLDER_KEY_TYPE: ExtensionType = ExtensionType {
     name: "index key",
     io: TypeIo {

@@ -138,7 +138,8 @@ impl<'a> Installer<'a> {
         Ok(oid)
     }
 
-    /// Returns the dependencies of an object that has a schema and an owner, and that also depends on `needs`.
+    /// Returns the dependencies of an object that has a schema and an owner, and that also depends on the objects in
+    /// `normal`.
     fn dependencies<'t>(&self, normal: &'t [ObjectAddress]) -> ObjectDependencies<'t> {
         ObjectDependencies {
             namespace: self.schema,

@@ -59,7 +59,7 @@ pub struct Extension {
     pub define: fn(&mut Definition),
 }
 
-/// The built-in extensions other than [`SCRIPTED`].
+/// The built-in extensions, except those that are installed by an SQL script ([`SCRIPTED_EXTENSIONS`]).
 static EXTENSIONS: &[Extension] = &[
     triggers::AUTOINC,
     bloom::EXTENSION,
@@ -127,7 +127,7 @@ pub fn register(others: &'static [Extension]) {
 }
 
 impl Extension {
-    /// Returns all extensions except those in [`SCRIPTED`].
+    /// Returns all extensions, except those that are installed by an SQL script ([`SCRIPTED_EXTENSIONS`]).
     pub fn all() -> impl Iterator<Item = &'static Extension> {
         EXTENSIONS.iter().chain(EXTERNAL_EXTENSIONS.get().copied().unwrap_or_default())
     }

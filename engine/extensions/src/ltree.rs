@@ -134,8 +134,8 @@ impl<'a> Path<'a> {
         Ok(Path(self.0[start as usize..end.min(count) as usize].to_vec()))
     }
 
-    /// Implements `subpath`. Negative numbers count from the end. As in PostgreSQL, this adjustment is applied up to
-    /// twice to `start`.
+    /// Implements `subpath`. Negative numbers count from the end. As in PostgreSQL, the path's length is added to a
+    /// negative `start` a second time if it is still negative.
     fn subpath(&self, start: i64, len: i64) -> PgResult<Self> {
         let count = self.0.len() as i64;
         let from_end = |at: i64| if at < 0 { count + at } else { at };

@@ -107,9 +107,9 @@ pub struct StatementRun {
     /// Resource usage, in this order: blocks hit, blocks read, temporary blocks read, temporary blocks written, redo
     /// records, redo bytes, and microseconds spent reading.
     pub resource_usage: [u64; 7],
-    /// False if the client has more rows to fetch.
+    /// Whether the statement has finished. False if the client has more rows to fetch.
     pub is_complete: bool,
-    /// False for a statement that runs inside a function or procedure.
+    /// Whether a client sent the statement. False for a statement that runs inside a function or procedure.
     pub is_top_level: bool,
 }
 
@@ -138,7 +138,8 @@ struct Entry {
     rows: i64,
     /// The accumulated time of fetches from a statement that has not finished yet.
     pending_ms: f64,
-    /// The number of runs, reduced by 1% at each eviction so that statements that no longer run are eventually evicted.
+    /// The entry's eviction score: its number of executions, reduced by 1% at each eviction pass so that statements
+    /// that no longer run are eventually evicted.
     usage: u64,
     since_us: i64,
     min_max_since_us: i64,
@@ -162,7 +163,7 @@ impl StatementStatistics {
         }
     }
 
-    /// Records a run of the statement `text`.
+    /// Records an execution of the statement `text`.
     pub fn record(&self, text: &str, run: StatementRun, with_utility: bool) {
         let Some(print) = Fingerprint::from_text(text).filter(|print| with_utility || !print.is_utility)
         else {

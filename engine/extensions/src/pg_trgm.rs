@@ -129,8 +129,8 @@ fn hash_trigram(bytes: &[u8]) -> Trigram {
 
 /// Returns the trigrams of `text`, sorted and without duplicates.
 fn trigrams(text: &str, letters: CtypeRules) -> PgResult<Vec<Trigram>> {
-    /// The list is sorted and deduplicated after about this many additions, because even a long text has few distinct
-    /// trigrams.
+    /// The approximate number of trigrams that are collected before the list is sorted and deduplicated. This keeps the
+    /// list short, because even a long text has few distinct trigrams.
     const MAX_UNSORTED: usize = 1 << 16;
     let (mut all, mut sorted) = (Vec::new(), 0);
     for word in words(text, letters) {

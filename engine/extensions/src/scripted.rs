@@ -5,9 +5,9 @@
 pub struct ScriptedExtension {
     /// The extension's name.
     pub name: &'static str,
-    /// The text of its control file.
+    /// The text of the extension's control file.
     pub control: &'static str,
-    /// The text of its script.
+    /// The text of the SQL script that installs the extension's first version.
     pub script: &'static str,
 }
 
@@ -27,7 +27,7 @@ impl ScriptedExtension {
     }
 }
 
-/// All scripted extensions.
+/// All built-in extensions that are installed by an SQL script.
 pub static SCRIPTED: &[ScriptedExtension] = &[
     ScriptedExtension {
         name: "amcheck",

@@ -33,8 +33,8 @@ static HALFVEC: ExtensionType =
 static SPARSEVEC: ExtensionType =
     ExtensionType { name: "sparsevec", io: sparse::IO, subscript: None, to_json: None };
 
-/// Returns code that raises an error for the old typmod input symbols of `halfvec` and `sparsevec`. Earlier releases
-/// declared these types without the casts that enforce a column's dimensions.
+/// Returns an implementation that only raises an error, if `symbol` is one of the old typmod input symbols of `halfvec`
+/// and `sparsevec`. Earlier releases declared these types without the casts that enforce a column's dimensions.
 pub(crate) fn outdated_code(symbol: &str) -> Option<ExtensionSymbol> {
     let refuse: ScalarFn = |_, _| {
         Err(PgError::unsupported("type halfvec or sparsevec in this installation of extension \"vector\"")

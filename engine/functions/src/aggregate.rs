@@ -26,7 +26,7 @@ pub trait InternalState: Any + Send {
     /// Returns a copy of the state, for window frames and ordered-set functions that continue to accumulate.
     fn copy(&self) -> Box<dyn InternalState>;
 
-    /// The state as an SQL value, when its declared transition type is one (`float8[]`).
+    /// Returns the state as an SQL value, if the aggregate declares an SQL type such as `float8[]` for its state.
     fn to_datum(&self) -> Option<Datum> {
         None
     }
@@ -109,13 +109,13 @@ impl Clone for AggState {
     }
 }
 
-/// Folds one row (the aggregate's arguments, without the state) into the state. The context's argument types do not
-/// include the state either. An inverse transition function that cannot remove a row sets the state to NULL, and the
-/// executor then recomputes the frame.
+/// An aggregate's transition function, which folds one row into the state. Neither the arguments nor the context's
+/// argument types include the state. An inverse transition function that cannot remove a row sets the state to NULL,
+/// and the executor then recomputes the frame.
 pub type TransFn = fn(&CallContext<'_>, &mut AggState, &[Datum]) -> PgResult<()>;
 
-/// Turns the state into the result, leaving the state usable. `args` are the direct arguments of
-/// an ordered-set aggregate.
+/// An aggregate's final function, which computes the result from the state and leaves the state usable. `args` are the
+/// direct arguments of an ordered-set aggregate.
 pub type FinalFn = fn(&CallContext<'_>, &AggState, &[Datum]) -> PgResult<Datum>;
 
 /// Merges a second state into the first (`aggcombinefn`).
@@ -170,7 +170,8 @@ pub fn transition(prosrc: &str) -> Option<TransFn> {
     })
 }
 
-/// Looks a final function up by `pg_proc.prosrc`; `None` as for [`transition`].
+/// Looks up a final function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
+/// [`crate::builtin`] finds.
 pub fn final_function(prosrc: &str) -> Option<FinalFn> {
     FINALS.get(prosrc).copied().or_else(|| match extension::lookup_symbol(prosrc)? {
         ExtensionSymbol::Final(function) => Some(function),
@@ -178,7 +179,8 @@ pub fn final_function(prosrc: &str) -> Option<FinalFn> {
     })
 }
 
-/// Looks a combine function up by `pg_proc.prosrc`; `None` as for [`transition`].
+/// Looks up a combine function by `pg_proc.prosrc`. `None` means that it is an ordinary function, which
+/// [`crate::builtin`] finds.
 pub fn combine(prosrc: &str) -> Option<CombineFn> {
     COMBINES.get(prosrc).copied()
 }

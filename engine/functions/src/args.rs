@@ -26,28 +26,28 @@ pub trait IntoDatum {
 /// An `oid` argument or result. The wrapper distinguishes it from other integers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OidArg(pub Oid);
-/// `"char"`.
+/// A `"char"` argument or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CharArg(pub u8);
-/// `date`, days since 2000-01-01.
+/// A `date` argument or result, in days since 2000-01-01.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DateArg(pub i32);
-/// `time`, microseconds.
+/// A `time` argument or result, in microseconds since midnight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimeArg(pub i64);
-/// `timestamp`, microseconds since 2000-01-01.
+/// A `timestamp` argument or result, in microseconds since 2000-01-01.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimestampArg(pub i64);
-/// `timestamptz`, microseconds since 2000-01-01 UTC.
+/// A `timestamptz` argument or result, in microseconds since 2000-01-01 UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimestampTzArg(pub i64);
-/// `pg_lsn`.
+/// A `pg_lsn` argument or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LsnArg(pub u64);
-/// `xid8`.
+/// An `xid8` argument or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Xid8Arg(pub u64);
-/// `uuid`.
+/// A `uuid` argument or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct UuidArg(pub [u8; 16]);
 

@@ -362,7 +362,7 @@ fn set_bit(value: &BitString, at: i32, bit: i32) -> PgResult<BitString> {
     Ok(changed)
 }
 
-/// The low `typmod` bits of an integer, its sign extended to the left.
+/// Returns the low `typmod` bits of an integer as a bit string, sign-extended on the left if necessary.
 fn from_integer(value: i64, typmod: i32) -> PgResult<BitString> {
     let len = if typmod <= 0 || typmod as usize > MAX_BITS { 1 } else { typmod as usize };
     BitString::from_bits(len, |at| value >> (len - 1 - at).min(63) & 1 == 1)

@@ -1,4 +1,4 @@
-//! `bool` and `"char"`.
+//! The types `bool` and `"char"`: input, output, casts and operators.
 
 use crate::Datum;
 use crate::args::{CharArg, builtins};
@@ -6,7 +6,7 @@ use crate::io::binary::BinaryReader;
 use crate::io::{TypeIo, invalid_syntax};
 use redoubt_error::{PgError, PgResult, code};
 
-/// `bool`.
+/// I/O functions of `bool`.
 pub(crate) static BOOL_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_bool(text).map(Datum::Bool).ok_or_else(|| invalid_syntax("boolean", text)),
     output: |datum, _, out| {
@@ -25,7 +25,7 @@ pub(crate) static BOOL_IO: TypeIo = TypeIo {
     },
 };
 
-/// `"char"`, a single byte. Bytes above ASCII show as a backslash and three octal digits.
+/// I/O functions of `"char"`, a single byte. Non-ASCII bytes are written as a backslash and three octal digits.
 pub(crate) static CHAR_IO: TypeIo = TypeIo {
     input: |text, _, _| Ok(Datum::Char(char_input(text))),
     output: |datum, _, out| {

@@ -6,7 +6,8 @@ use md5::{Digest, Md5};
 use redoubt_error::{PgError, PgResult};
 use std::ops::RangeInclusive;
 
-/// When a bound has to be widened for a new value, it is extended further by the range's width divided by this number.
+/// When a summary's minimum or maximum has to move to cover a new value, it moves further by `(max - min)` divided by
+/// this number.
 const SLACK_DIVISOR: u128 = 16;
 const BOUND_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + 2 * BOUND_BYTES;
@@ -16,9 +17,9 @@ const ENTRY_BYTES: usize = 2600;
 /// What a column's summary stores in addition to its minimum and maximum.
 #[derive(Clone, Copy, Debug)]
 pub enum BrinClass {
-    /// Only the minimum and maximum.
+    /// The summary stores only the minimum and maximum.
     MinMax,
-    /// At most this many intervals.
+    /// The summary stores at most this many intervals of values.
     Intervals(usize),
     /// A Bloom filter with the given number of bytes and of hash functions.
     Bloom(usize, usize),
@@ -28,9 +29,9 @@ pub enum BrinClass {
 
 /// A scan condition on one column. Keys are memory-comparable.
 pub enum BrinTest {
-    /// IS NULL.
+    /// Matches NULL values (`IS NULL`).
     IsNull,
-    /// Matches values whose [`bound`] lies in this range.
+    /// Matches values whose key prefix, as computed by [`key_to_bound`], lies in this range.
     Between(RangeInclusive<u128>),
     /// Matches the value with this key.
     Equal(Vec<u8>),

@@ -12,7 +12,7 @@ use md5::Md5;
 use redoubt_error::{PgError, PgResult, code};
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-/// `bytea`.
+/// I/O functions of `bytea`.
 pub(crate) static BYTEA_IO: TypeIo = TypeIo {
     input: |text, _, _| parse(text).map(|bytes| Datum::Bytea(bytes.into())),
     output: |datum, env, out| {

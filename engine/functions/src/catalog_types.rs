@@ -41,11 +41,11 @@ pub(crate) static ACLITEM_IO: TypeIo = TypeIo {
 
 /// I/O functions of `pg_node_tree`, which in Redoubt holds SQL text.
 pub(crate) static NODE_TREE_IO: TypeIo = stored_text!("pg_node_tree");
-/// `pg_ndistinct`
+/// I/O functions of `pg_ndistinct`.
 pub(crate) static NDISTINCT_IO: TypeIo = stored_text!("pg_ndistinct");
-/// `pg_dependencies`
+/// I/O functions of `pg_dependencies`.
 pub(crate) static DEPENDENCIES_IO: TypeIo = stored_text!("pg_dependencies");
-/// `pg_mcv_list`
+/// I/O functions of `pg_mcv_list`.
 pub(crate) static MCV_LIST_IO: TypeIo = TypeIo {
     output: crate::bytea::BYTEA_IO.output,
     send: crate::bytea::BYTEA_IO.send,
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
     use crate::PlainEnv;
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// The expected results were taken from PostgreSQL 15.18.
     #[test]
     fn malformed_items_are_rejected() {
         let check = |text: &str, expect: &str| {
@@ -233,7 +233,7 @@ mod tests {
         check("=r/", "a name must follow the \"/\" sign");
     }
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// The expected results were taken from PostgreSQL 15.18.
     #[test]
     fn acl_hash_sums_match_postgres() {
         for (stored, expect) in [("=r/10", 12), ("10=ar*w/10", 131_099), ("=/10", 10)] {

@@ -28,7 +28,7 @@ use std::cmp::Ordering;
 
 /// The version of Unicode that ICU's sort keys cover.
 pub(crate) const UNICODE_VERSION: &str = "18.0";
-/// The version of the provider `builtin`, whose order is that of code points.
+/// The collation version of the provider `builtin`, which sorts by code point.
 const BUILTIN_VERSION: &str = "1";
 /// `pg_collation.oid` of the database's collation.
 pub const DEFAULT: Oid = 100;
@@ -39,7 +39,8 @@ pub const ENGLISH: [Oid; 2] = [16010, 16011];
 /// A placeholder for the collation of an expression whose inputs have conflicting collations. It is never stored.
 pub const INDETERMINATE: Oid = Oid::MAX;
 
-/// Whether a collation is known without the catalog: none, the database's, `"C"`, `"POSIX"`, `ucs_basic`.
+/// Whether a collation can be resolved without a catalog lookup. That is true of OID 0 (no collation), the database's
+/// collation, `"C"`, `"POSIX"` and `ucs_basic`.
 pub fn is_basic(oid: Oid) -> bool {
     matches!(oid, 0 | DEFAULT | C | 951 | 12340)
 }
@@ -69,7 +70,7 @@ pub struct Collation {
     /// The collator that orders strings, or `None` for code point order.
     #[serde(with = "crate::by_name::collator")]
     pub collator: Option<&'static Collator>,
-    /// Which characters are letters.
+    /// The rules that classify characters, for example as letters.
     pub letters: CtypeRules,
     /// Whether full case mapping applies, which may change the length and depend on neighboring characters (`ß`, final
     /// sigma).
@@ -81,7 +82,7 @@ pub struct Collation {
 }
 
 impl Collation {
-    /// `"C"`.
+    /// The `"C"` collation.
     pub const C: Collation = Collation {
         collator: None,
         letters: CtypeRules::Ascii,
@@ -101,7 +102,8 @@ impl Collation {
         self.collator.filter(|collator| collator.orders_all_types)
     }
 
-    /// Returns a collation that is known without a catalog lookup (see [`is_basic`]), and fails for any other.
+    /// Returns a collation that is known without a catalog lookup (see [`is_known_without_catalog`]), and fails for any
+    /// other.
     pub(crate) fn basic(oid: Oid, of_database: Collation) -> PgResult<Collation> {
         match oid {
             0 | DEFAULT => Ok(of_database),
@@ -161,7 +163,7 @@ impl Collation {
 /// Returns the collator that orders strings under a collation, or `None` for code point order.
 ///
 /// # Errors
-/// `42P22` for [`INDETERMINATE`]. Also fails if the catalog cannot be read.
+/// `42P22` for [`INDETERMINATE_OID`]. Also fails if the catalog cannot be read.
 pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     match collation {
         0 | C => Ok(None),
@@ -170,10 +172,11 @@ pub fn for_order(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Coll
     }
 }
 
-/// Like [`for_order`], for values of a given type. `jsonb` is not collatable, and uses the database's collation.
+/// Returns the collator that orders values of a given type under a collation. `jsonb` is not collatable, and uses the
+/// database's collation.
 ///
 /// # Errors
-/// As [`for_order`].
+/// As [`ordering_collator`].
 pub fn for_values(env: &dyn Env, mut type_oid: Oid, collation: Oid) -> PgResult<Option<&'static Collator>> {
     if collation != 0 {
         return for_order(env, collation);
@@ -194,7 +197,7 @@ pub(crate) fn for_jsonb(env: &dyn Env) -> PgResult<Option<&'static Collator>> {
 /// Returns the collator that equality tests must use. Only nondeterministic collations need one.
 ///
 /// # Errors
-/// As [`for_order`].
+/// As [`ordering_collator`].
 #[inline]
 pub fn for_equality(env: &dyn Env, collation: Oid) -> PgResult<Option<&'static Collator>> {
     if !may_be_nondeterministic(collation) {
@@ -227,7 +230,7 @@ pub struct ValueOrder {
     pub collator: Option<&'static Collator>,
 }
 
-/// Finds the collator of a row's field by the field's collation.
+/// A callback that returns the collator for a row field's collation OID.
 type FieldCollatorFn<'a> = &'a dyn Fn(Oid) -> PgResult<Option<&'static Collator>>;
 
 impl ValueOrder {
@@ -260,7 +263,7 @@ impl ValueOrder {
     /// Compares two values like [`compare::cmp`], using each row field's own collation.
     ///
     /// # Errors
-    /// As [`for_order`]; `42P22` for rows whose corresponding fields have conflicting collations.
+    /// As [`ordering_collator`]; `42P22` for rows whose corresponding fields have conflicting collations.
     #[inline]
     pub fn compare_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<Ordering> {
         if !is_nested(a) && !matches!(a, Datum::Jsonb(_)) {
@@ -272,7 +275,7 @@ impl ValueOrder {
     /// Tests two values for equality like [`compare::eq`], using each row field's own collation.
     ///
     /// # Errors
-    /// As [`ValueOrder::compare_in`].
+    /// As [`ValueOrder::compare_with_env`].
     #[inline]
     pub fn equal_in(self, env: &dyn Env, a: &Datum, b: &Datum) -> PgResult<bool> {
         if self.collator.is_none() && !is_nested(a) {
@@ -284,7 +287,7 @@ impl ValueOrder {
     /// Returns the value to hash instead of `value`, so that values equal under the collation have the same hash.
     ///
     /// # Errors
-    /// As [`for_order`].
+    /// As [`ordering_collator`].
     #[inline]
     pub fn hashable_form<'v>(self, env: &dyn Env, value: &'v Datum) -> PgResult<Cow<'v, Datum>> {
         if self.collator.is_none() && !is_nested(value) {
@@ -303,7 +306,8 @@ impl ValueOrder {
         self.replace_with_sort_keys(None, value, &|_| Ok(self.collator)).expect("nothing is looked up")
     }
 
-    /// Like [`key::decode`], for the key of a collated form under a deterministic collator.
+    /// Decodes a value from an index key like [`key::decode`], where the key holds a deterministic collator's sort keys
+    /// in place of the strings.
     ///
     /// # Errors
     /// `XX002` if the bytes are not such a key.
@@ -367,7 +371,8 @@ impl ValueOrder {
         }
     }
 
-    /// Builds the collated form of a value. The value is borrowed, not copied, if nothing in it changes.
+    /// Returns a value with each string replaced by its sort key. The value is borrowed, not copied, if nothing in it
+    /// changes.
     fn replace_with_sort_keys<'v>(
         self,
         env: Option<&dyn Env>,
@@ -498,7 +503,7 @@ impl CallContext<'_> {
             .for_component(self.env)
     }
 
-    /// Like [`CallContext::order`], for callers that only test equality.
+    /// Like [`CallContext::value_order`], for callers that only test equality.
     #[inline]
     pub(crate) fn equality(&self, type_oid: Oid) -> PgResult<ValueOrder> {
         ValueOrder { type_oid, collator: for_equality(self.env, self.collation)? }.for_component(self.env)

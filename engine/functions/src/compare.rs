@@ -137,7 +137,7 @@ pub fn check_equality(type_oid: Oid, env: &dyn crate::Env) -> PgResult<()> {
     ))
 }
 
-/// Floats: NaN is equal to itself and greater than everything; zeros are equal.
+/// Compares two floats. NaN is equal to itself and greater than all other values, and `-0` equals `0`.
 #[inline]
 pub fn cmp_float(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))

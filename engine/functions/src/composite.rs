@@ -23,7 +23,7 @@ pub struct Dimension {
 pub struct ArrayValue {
     /// The elements' type.
     pub elem_type: Oid,
-    /// Empty for an empty array.
+    /// The array's dimensions. An empty array has none.
     pub dims: smallvec::SmallVec<[Dimension; 2]>,
     /// The elements. Their number is the product of the dimensions' lengths.
     pub elems: Vec<Datum>,
@@ -49,7 +49,7 @@ impl ArrayValue {
         Self::vector_from(elem_type, elems, lower)
     }
 
-    /// An `oidvector` or `int2vector`: subscripts from 0, always one dimension.
+    /// Builds an `oidvector` or `int2vector`, which always has one dimension and subscripts that start at 0.
     pub fn vector(elem_type: Oid, elems: Vec<Datum>) -> Self {
         Self::vector_from(elem_type, elems, 0)
     }
@@ -133,7 +133,7 @@ pub fn element_count(dims: &[Dimension]) -> PgResult<usize> {
     Ok(count)
 }
 
-/// `54000` for too many dimensions.
+/// Returns the `54000` error for an array with too many dimensions.
 pub(crate) fn too_many_dimensions(found: usize) -> PgError {
     PgError::new(
         code::PROGRAM_LIMIT_EXCEEDED,
@@ -141,7 +141,7 @@ pub(crate) fn too_many_dimensions(found: usize) -> PgError {
     )
 }
 
-/// `54000` for too many elements.
+/// Returns the `54000` error for an array with too many elements.
 pub(crate) fn array_size_error() -> PgError {
     PgError::new(
         code::PROGRAM_LIMIT_EXCEEDED,
@@ -188,7 +188,7 @@ fn check_nesting(parts: &[Datum], depth: usize) -> PgResult<()> {
 pub struct RecordValue {
     /// The composite type's OID, or `RECORD` (2249).
     pub type_oid: Oid,
-    /// Columns, dropped ones included.
+    /// The row's columns, including dropped ones.
     pub desc: TupleDesc,
     /// One value per column; NULL for dropped columns.
     pub fields: Box<[Datum]>,

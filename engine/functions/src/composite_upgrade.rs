@@ -122,7 +122,7 @@ impl RecordValue {
     /// Converts the row to another version of its type's columns.
     ///
     /// # Errors
-    /// As [`RecordValue::field_as`].
+    /// As [`RecordValue::field_as_type`].
     pub fn convert_to(&self, desc: &TupleDesc, env: &dyn Env) -> PgResult<RecordValue> {
         let fields = desc.attrs.iter().enumerate().map(|(at, column)| match column.dropped {
             true => Ok(Datum::Null),

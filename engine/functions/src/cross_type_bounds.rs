@@ -16,9 +16,9 @@ pub fn has_cross_type_bounds(types: [Oid; 2]) -> bool {
         .any(|family| types.iter().all(|type_oid| family.contains(type_oid)))
 }
 
-/// Returns one or more values of `type_oid`, in ascending order, that include all values equal to `value`. No value
-/// before the first is greater than `value`, and no value after the last is less. Returns `None` if the value needs no
-/// conversion.
+/// Converts `value` to search bounds of the type `type_oid`. Returns one or more values in ascending order, which
+/// include all values of that type that equal `value`. No value before the first is greater than `value`, and no value
+/// after the last is less. Returns `None` if the value needs no conversion.
 pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<Vec<Datum>> {
     let locals_us = match (type_oid, value) {
         (FLOAT4, Datum::Float8(wide)) => return Some(vec![Datum::Float4(*wide as f32)]),
@@ -42,8 +42,8 @@ pub fn cross_type_bounds(value: &Datum, type_oid: Oid, env: &dyn Env) -> Option<
     Some(converted.collect())
 }
 
-/// Returns the local time of a `timestamptz` under each offset that the zone has near it. Around a clock change, local
-/// times are not monotonic.
+/// Returns the local time of a `timestamptz` under each UTC offset that the zone uses around that time. Several are
+/// needed because local time does not increase monotonically around a clock change.
 fn local_times(moment_us: i64, zone: &Zone) -> Vec<i64> {
     const SECONDS_PER_DAY: i64 = 86_400;
     if is_infinite(moment_us) {

@@ -18,75 +18,75 @@ pub enum Datum {
     Null,
     /// The value of a function that returns `void`; prints as an empty string.
     Void,
-    /// `bool`
+    /// A `bool` value.
     Bool(bool),
     /// `"char"`: one byte.
     Char(u8),
-    /// `int2`
+    /// An `int2` value.
     Int2(i16),
-    /// `int4`
+    /// An `int4` value.
     Int4(i32),
-    /// `int8`
+    /// An `int8` value.
     Int8(i64),
-    /// `float4`
+    /// A `float4` value.
     Float4(f32),
-    /// `float8`
+    /// A `float8` value.
     Float8(f64),
     /// `oid`, `xid`, `cid` and the `reg*` types.
     Oid(Oid),
-    /// `xid8`
+    /// An `xid8` value: a 64-bit transaction ID.
     Xid8(u64),
-    /// `tid`
+    /// A `tid` value: the position of a heap row.
     Tid(TidValue),
-    /// `pg_lsn`
+    /// A `pg_lsn` value.
     Lsn(u64),
     /// `date`: days since 2000-01-01; `i32::MIN` and `i32::MAX` are the infinities.
     Date(i32),
     /// `time`: microseconds since midnight, at most 24:00:00.
     Time(i64),
-    /// `timetz`
+    /// A `timetz` value.
     TimeTz(TimeTz),
     /// `timestamp`: microseconds since 2000-01-01 00:00; `i64::MIN` and `i64::MAX` are the infinities.
     Timestamp(i64),
     /// `timestamptz`: as `timestamp`, in UTC.
     TimestampTz(i64),
-    /// `interval`
+    /// An `interval` value.
     Interval(Interval),
-    /// `uuid`
+    /// A `uuid` value.
     Uuid([u8; 16]),
-    /// `macaddr`
+    /// A `macaddr` value.
     Macaddr([u8; 6]),
-    /// `macaddr8`
+    /// A `macaddr8` value.
     Macaddr8([u8; 8]),
-    /// `inet` and `cidr`
+    /// An `inet` or `cidr` value.
     Inet(Inet),
     /// A value of an enum type. It carries its sort position so that comparing needs no catalog.
     Enum(EnumValue),
-    /// `numeric`
+    /// A `numeric` value.
     Numeric(Arc<Numeric>),
     /// `text`, `varchar`, `bpchar` (blank padded), `name`, `unknown`, `cstring`, `json`, `xml`.
     Text(Arc<str>),
-    /// `bytea`
+    /// A `bytea` value.
     Bytea(Arc<[u8]>),
-    /// `bit` and `varbit`
+    /// A `bit` or `varbit` value.
     Bit(Arc<BitString>),
-    /// `jsonb`
+    /// A `jsonb` value.
     Jsonb(Arc<JsonbValue>),
-    /// `jsonpath`
+    /// A `jsonpath` value.
     JsonPath(Arc<JsonPath>),
     /// `point`, `lseg`, `line`, `box`, `path`, `polygon` and `circle`
     Geometry(Arc<Geometry>),
-    /// `tsvector`
+    /// A `tsvector` value.
     TsVector(Arc<TsVector>),
-    /// `tsquery`
+    /// A `tsquery` value.
     TsQuery(Arc<TsQuery>),
     /// Any array, `oidvector` and `int2vector`.
     Array(Arc<ArrayValue>),
     /// Any composite value, `record` included.
     Record(Arc<RecordValue>),
-    /// Any range.
+    /// A value of any range type.
     Range(Arc<RangeValue>),
-    /// Any multirange.
+    /// A value of any multirange type.
     Multirange(Arc<RangeValue>),
     /// A value of an extension's base type.
     Extension {
@@ -95,8 +95,8 @@ pub enum Datum {
         /// The value in its type's own layout.
         bytes: Arc<[u8]>,
     },
-    /// A TOASTed value of any type that has not been fetched from its table yet. All that is known is that it is not
-    /// NULL. The executor only carries it in its slots, and fetches it before any function or client sees it.
+    /// A TOASTed value of any type that has not been fetched from its table yet. It is never NULL. Only the executor's
+    /// slots hold this variant: the executor fetches the value before passing it to a function or a client.
     Toasted(ToastPointer),
     /// A trigger's transition table, passed as a query parameter. Only the executor's scan node reads its contents.
     Table(Arc<dyn TableValue>),
@@ -111,7 +111,8 @@ pub trait TableValue: std::any::Any + std::fmt::Debug + Send + Sync {
 /// The location of a TOASTed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ToastPointer {
-    /// The storage number of the value's table. It changes when the table is rewritten.
+    /// The number that identifies the physical storage of the value's table, like PostgreSQL's relfilenode. It changes
+    /// when the table is rewritten.
     pub storage: u32,
     /// The stored length of the value, after compression.
     pub stored_bytes: u32,
@@ -139,14 +140,14 @@ pub struct TimeTz {
     pub zone_s: i32,
 }
 
-/// `interval`: three independent fields.
+/// An `interval` value: months, days and microseconds, which are independent of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct Interval {
     /// Months; a year is stored as 12 months.
     pub months: i32,
     /// Days; a week is stored as 7 days.
     pub days: i32,
-    /// Microseconds.
+    /// The time part of the interval, in microseconds.
     pub usecs: i64,
 }
 
@@ -155,7 +156,7 @@ pub struct Interval {
 pub struct EnumValue {
     /// OID of the `pg_enum` row.
     pub oid: Oid,
-    /// `enumsortorder`.
+    /// The member's sort position within its type (`pg_enum.enumsortorder`).
     pub sort: f32,
 }
 

@@ -14,73 +14,73 @@ use std::sync::Arc;
 /// The output half of the `DateStyle` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateFormat {
-    /// `ISO`
+    /// The `ISO` style, as in `1997-12-17`.
     Iso,
-    /// `SQL`
+    /// The `SQL` style, as in `12/17/1997`.
     Sql,
-    /// `Postgres`
+    /// The `Postgres` style, as in `12-17-1997`.
     Postgres,
-    /// `German`
+    /// The `German` style, as in `17.12.1997`.
     German,
 }
 
 /// The input half of the `DateStyle` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateOrder {
-    /// `YMD`
+    /// Year, month, day (`YMD`).
     Ymd,
-    /// `DMY`
+    /// Day, month, year (`DMY`).
     Dmy,
-    /// `MDY`
+    /// Month, day, year (`MDY`).
     Mdy,
 }
 
 /// The `IntervalStyle` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IntervalStyle {
-    /// `postgres`
+    /// The `postgres` style, as in `1 year 2 mons`.
     Postgres,
-    /// `postgres_verbose`
+    /// The `postgres_verbose` style, as in `@ 1 year 2 mons`.
     PostgresVerbose,
-    /// `sql_standard`
+    /// The `sql_standard` style, as in `1-2`.
     SqlStandard,
-    /// `iso_8601`
+    /// The `iso_8601` style, as in `P1Y2M`.
     Iso8601,
 }
 
 /// The `bytea_output` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ByteaOutput {
-    /// `hex`
+    /// The `hex` format: `\x` followed by two hexadecimal digits per byte.
     Hex,
-    /// `escape`
+    /// The `escape` format, which writes non-printable bytes as octal escapes.
     Escape,
 }
 
 /// The session settings that types and functions depend on.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Settings {
-    /// First half of `DateStyle`.
+    /// The output format that `DateStyle` selects.
     pub date_format: DateFormat,
-    /// Second half of `DateStyle`.
+    /// The order of year, month and day that `DateStyle` selects.
     pub date_order: DateOrder,
-    /// `IntervalStyle`.
+    /// The `IntervalStyle` setting.
     pub interval_style: IntervalStyle,
-    /// `TimeZone`.
+    /// The session's time zone (the `TimeZone` setting).
     #[serde(with = "crate::by_name::zone")]
     pub timezone: Arc<Zone>,
-    /// `extra_float_digits`, -15 to 3.
+    /// The `extra_float_digits` setting, from -15 to 3.
     pub extra_float_digits: i32,
-    /// `bytea_output`.
+    /// The `bytea_output` setting.
     pub bytea_output: ByteaOutput,
-    /// `lc_time`, `lc_numeric` and `lc_monetary`.
+    /// The settings `lc_time`, `lc_numeric` and `lc_monetary`.
     #[serde(default)]
     pub locales: Locales,
-    /// `array_nulls`.
+    /// The `array_nulls` setting.
     pub array_nulls: bool,
-    /// `standard_conforming_strings`.
+    /// The `standard_conforming_strings` setting.
     pub standard_strings: bool,
-    /// `quote_all_identifiers`.
+    /// The `quote_all_identifiers` setting.
     pub quote_all_identifiers: bool,
     /// The database's collation.
     pub collation: Collation,
@@ -108,7 +108,7 @@ impl Default for Settings {
     }
 }
 
-/// Which catalog a `reg*` type names objects of.
+/// The kind of catalog object that a `reg*` type refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegKind {
     /// `regproc`: a function by name alone.
@@ -119,19 +119,19 @@ pub enum RegKind {
     Oper,
     /// `regoperator`: an operator with its argument types.
     Operator,
-    /// `regclass`
+    /// `regclass`: a table or other relation.
     Class,
-    /// `regtype`
+    /// `regtype`: a data type.
     Type,
-    /// `regrole`
+    /// `regrole`: a role.
     Role,
-    /// `regnamespace`
+    /// `regnamespace`: a schema.
     Namespace,
-    /// `regconfig`
+    /// `regconfig`: a text search configuration.
     Config,
-    /// `regdictionary`
+    /// `regdictionary`: a text search dictionary.
     Dictionary,
-    /// `regcollation`
+    /// `regcollation`: a collation.
     Collation,
 }
 
@@ -143,7 +143,7 @@ pub trait Env {
     /// Returns the current settings. This is cheap: it only increments a reference count.
     fn settings(&self) -> Arc<Settings>;
 
-    /// Whether the session's `redoubt.strict` setting turns this leniency into an error.
+    /// Whether the session rejects a construct that is accepted only while `redoubt.strict` is off.
     fn rejects(&self, leniency: Leniency) -> bool {
         leniency.is_rejected(false)
     }
@@ -252,8 +252,8 @@ pub trait Env {
     }
 
     /// Checks that the current role may look up objects in a schema that a statement names. `path` is the search path
-    /// slice used to resolve the text. Stored definitions (views, defaults) are resolved with a path of their own, and
-    /// their names are not subject to the current role's privileges.
+    /// with which the name is being resolved. Stored definitions (views, defaults) are resolved with a path of their
+    /// own, and their names are not subject to the current role's privileges.
     ///
     /// # Errors
     /// `42501` if the role lacks the privilege.
@@ -287,7 +287,7 @@ pub trait Env {
         Err(PgError::internal("a query was run outside a session"))
     }
 
-    /// Returns the current statement's cache, if there is one. See [`crate::extension::cached`].
+    /// Returns the current statement's cache, if there is one. See [`crate::extension::cached_for_statement`].
     fn statement_cache(&self) -> Option<&crate::extension::StatementCache> {
         None
     }
@@ -333,7 +333,7 @@ pub trait Env {
         Err(PgError::internal(format!("text search configuration {config} was used outside of a session")))
     }
 
-    /// A text search dictionary.
+    /// Looks up a text search dictionary by OID.
     ///
     /// # Errors
     /// As [`Env::ts_mapping`].
@@ -400,7 +400,7 @@ pub trait Env {
 /// The context of one function call, like PostgreSQL's `FunctionCallInfo`.
 #[derive(Clone, Copy)]
 pub struct CallContext<'a> {
-    /// Session and catalog.
+    /// The function's access to the session and the catalog.
     pub env: &'a dyn Env,
     /// The collation the call runs under, 0 for none.
     pub collation: Oid,
@@ -411,7 +411,7 @@ pub struct CallContext<'a> {
     pub result_type: Oid,
     /// The columns of a column definition list, for functions in FROM that return `record`.
     pub result_desc: Option<&'a TupleDesc>,
-    /// The call was written with the VARIADIC keyword: the last argument is an array.
+    /// Whether the call was written with the VARIADIC keyword, so that the last argument is an array.
     pub variadic: bool,
     /// `pg_proc.oid` of the function that is called, or 0.
     pub function: Oid,

@@ -58,7 +58,7 @@ pub struct VectorClass {
     pub format: &'static VectorFormat,
     /// Computes the distance between two encoded values, exactly as the class's operator does.
     pub distance: fn(&[u8], &[u8]) -> PgResult<f64>,
-    /// Whether vectors are grouped by their direction alone.
+    /// Whether IVFFlat clusters vectors by their direction alone, ignoring their length, as cosine distance requires.
     pub by_direction: bool,
 }
 
@@ -103,9 +103,9 @@ pub enum NearestMethod {
 
 /// A base type whose values are [`Datum::Extension`].
 pub struct ExtensionType {
-    /// The name that it is installed under.
+    /// The name that the type is installed under.
     pub name: &'static str,
-    /// Its text and binary formats.
+    /// The type's text and binary I/O functions.
     pub io: TypeIo,
     /// The implementation of `value['key']`, if the type supports subscripts.
     pub subscript: Option<TextSubscript>,

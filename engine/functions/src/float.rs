@@ -13,7 +13,7 @@ use crate::io::{TypeIo, invalid_syntax};
 use crate::text::is_c_space;
 use redoubt_error::{PgError, PgResult, code};
 
-/// `float4`.
+/// I/O functions of `float4`.
 pub(crate) static FLOAT4_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_float4(text).map(Datum::Float4),
     output: |datum, env, out| {
@@ -30,7 +30,7 @@ pub(crate) static FLOAT4_IO: TypeIo = TypeIo {
     },
 };
 
-/// `float8`.
+/// I/O functions of `float8`.
 pub(crate) static FLOAT8_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_float8(text, "double precision").map(Datum::Float8),
     output: |datum, env, out| {
@@ -181,7 +181,7 @@ fn hex_value(mantissa: u128, exponent: i64, bits: u32, min_exponent: i64) -> f64
     rounded as f64 * 2f64.powi(power / 2) * 2f64.powi(power - power / 2)
 }
 
-/// The `22003` error, which quotes the number.
+/// Returns the `22003` error for a number that is out of range for a float type. The message quotes the number.
 #[cold]
 fn out_of_range(number: &str, type_name: &str) -> PgError {
     PgError::new(
@@ -344,7 +344,7 @@ fn write_exponential(digits: &[u8], exponent: i32, out: &mut Vec<u8>) {
     crate::integer::write_int(i64::from(exponent.abs()), out);
 }
 
-/// C's `%.{precision}g`.
+/// Appends a number formatted like C's `%.{precision}g`.
 pub(crate) fn write_general(value: f64, precision: i32, out: &mut Vec<u8>) {
     let precision = precision.max(1);
     let mut number = Decimal::parse(format_args!("{value:.*e}", (precision - 1) as usize));

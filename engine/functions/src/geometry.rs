@@ -25,7 +25,7 @@ pub struct Point {
 /// A value of a geometric type.
 #[derive(Clone, Debug)]
 pub enum Geometry {
-    /// `point`
+    /// A `point` value.
     Point(Point),
     /// `lseg`: the two endpoints.
     Lseg([Point; 2]),
@@ -35,7 +35,7 @@ pub enum Geometry {
     Box([Point; 2]),
     /// `path`, which always has at least one point.
     Path {
-        /// The last point is joined to the first.
+        /// Whether the last point is joined to the first.
         closed: bool,
         /// The points in order.
         points: Vec<Point>,
@@ -73,7 +73,7 @@ impl Geometry {
         (kind, numbers.iter().map(|number| number.to_bits()).collect())
     }
 
-    /// The inverse of [`Geometry::numbers`]. Returns `None` if the numbers do not fit the kind.
+    /// The inverse of [`Geometry::to_kind_and_coordinates`]. Returns `None` if the numbers do not fit the kind.
     pub fn from_numbers(kind: u8, numbers: &[f64]) -> Option<Self> {
         let (pairs, rest) = numbers.as_chunks::<2>();
         let points: Vec<_> = pairs.iter().map(|[x, y]| Point { x: *x, y: *y }).collect();
@@ -138,7 +138,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// `(x,y)`, with or without the parentheses.
+    /// Parses `(x,y)`, with or without the parentheses.
     fn pair(&mut self) -> PgResult<Point> {
         self.skip_spaces();
         let in_parentheses = self.take('(');
@@ -428,19 +428,19 @@ macro_rules! geometric_io {
 }
 
 geometric_io! {
-    /// `point`
+    /// I/O functions of `point`.
     POINT_IO: parse_point, |bytes| datum_from_numbers(0, &read_numbers(BinaryReader::new(bytes), 2)?);
-    /// `lseg`
+    /// I/O functions of `lseg`.
     LSEG_IO: parse_lseg, |bytes| datum_from_numbers(1, &read_numbers(BinaryReader::new(bytes), 4)?);
-    /// `line`
+    /// I/O functions of `line`.
     LINE_IO: parse_line, receive_line;
-    /// `box`
+    /// I/O functions of `box`.
     BOX_IO: parse_box, receive_box;
-    /// `path`
+    /// I/O functions of `path`.
     PATH_IO: parse_path, |bytes| receive_points(bytes, "path");
-    /// `polygon`
+    /// I/O functions of `polygon`.
     POLYGON_IO: parse_polygon, |bytes| receive_points(bytes, "polygon");
-    /// `circle`
+    /// I/O functions of `circle`.
     CIRCLE_IO: parse_circle, receive_circle;
 }
 

@@ -27,7 +27,8 @@ pub trait GinClass: Debug + Send + Sync {
     /// `XX000` for a value of another type or a strategy that the class does not support.
     fn query(&self, value: &Datum, strategy: i16, env: &dyn Env) -> PgResult<GinQuery>;
 
-    /// Whether every row that satisfies the query for this value satisfies the operator too.
+    /// Whether the index query for this value is exact: every row that matches it satisfies the operator, so no recheck
+    /// is needed.
     fn is_exact(&self, _value: &Datum) -> bool {
         false
     }
@@ -86,7 +87,8 @@ pub fn gin_class(symbol: &str) -> Option<&'static dyn GinClass> {
     }
 }
 
-/// Parts of a query that are nested deeper are left to the recheck.
+/// The maximum nesting depth of an index query. Deeper parts of a condition are only tested when the rows are
+/// rechecked.
 const MAX_DEPTH: usize = 64;
 
 fn distinct(parts: impl IntoIterator<Item = GinQuery>) -> Vec<GinQuery> {

@@ -37,8 +37,8 @@ pub trait GistClass: Debug + Send + Sync {
     /// `XX000` for a value of another type.
     fn compress(&self, value: &Datum, out: &mut Vec<u8>) -> PgResult<()>;
 
-    /// Appends the encoding of an operator's right operand that [`GistClass::consistent`] takes as its query. By
-    /// default it is the operand's key.
+    /// Encodes an operator's right operand and appends it to `out`, for use as the query of [`GistClass::consistent`].
+    /// By default the encoding is the operand's key.
     ///
     /// # Errors
     /// As [`GistClass::compress`].
@@ -48,7 +48,7 @@ pub trait GistClass: Debug + Send + Sync {
     }
 
     /// Whether the entry with this key, or an entry in its subtree, may satisfy `value operator query`. The operator is
-    /// identified by its strategy number in the operator family, and `query` comes from [`GistClass::query`].
+    /// identified by its strategy number in the operator family, and `query` comes from [`GistClass::encode_query`].
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool;
 
     /// Extends `key` so that it also covers `other`.

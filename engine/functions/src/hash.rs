@@ -116,7 +116,7 @@ pub(crate) fn hash_u32(value: u32, width: HashWidth) -> u64 {
     words.finish(width)
 }
 
-/// Hashes eight bytes so that small numbers hash as four bytes do.
+/// Hashes a 64-bit integer. A value that fits in 32 bits gets the same hash as the 32-bit integer.
 pub(crate) fn hash_i64(value: i64, width: HashWidth) -> u64 {
     let (low, high) = (value as u32, (value >> 32) as u32);
     hash_u32(low ^ if value >= 0 { high } else { !high }, width)
@@ -133,7 +133,7 @@ pub fn hash_words(words: &[u32]) -> u32 {
     hash_bytes(&bytes[..length], HashWidth::Short) as u32
 }
 
-/// `hashfloat8`.
+/// Hashes a `float8` like PostgreSQL's `hashfloat8`.
 pub fn hash_float(value: f64) -> u32 {
     hash_f64(value, HashWidth::Short) as u32
 }

@@ -49,11 +49,11 @@ integer_io!(/** `int2`. */ INT2_IO, Int2, i16, "smallint");
 integer_io!(/** `int4`. */ INT4_IO, Int4, i32, "integer");
 integer_io!(/** `int8`. */ INT8_IO, Int8, i64, "bigint");
 
-/// `oid`.
+/// I/O functions of `oid`.
 pub(crate) static OID_IO: TypeIo = oid_like(|text, _, _| parse_oid(text).map(Datum::Oid));
-/// `xid`, the low 32 bits of a transaction id.
+/// I/O functions of `xid`, the low 32 bits of a transaction ID.
 pub(crate) static XID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "xid").map(Datum::Oid));
-/// `cid`.
+/// I/O functions of `cid`, a command ID.
 pub(crate) static CID_IO: TypeIo = oid_like(|text, _, _| parse_unsigned32(text, "cid").map(Datum::Oid));
 
 /// The formats that `oid`, `xid` and `cid` share; only their input functions differ.
@@ -75,7 +75,7 @@ const fn oid_like(input: fn(&str, i32, &dyn crate::Env) -> PgResult<Datum>) -> T
     }
 }
 
-/// `xid8`, a full 64-bit transaction id.
+/// I/O functions of `xid8`, a full 64-bit transaction ID.
 pub(crate) static XID8_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_unsigned(text, "xid8").map(Datum::Xid8),
     output: |datum, _, out| match datum {
@@ -110,7 +110,7 @@ pub(crate) fn wrong_length(found: usize, expected: usize) -> PgError {
     }
 }
 
-/// The `22003` error in the wording of the input functions.
+/// Returns the `22003` error that the integer input functions raise for a value out of range.
 #[cold]
 pub(crate) fn value_out_of_range(text: &str, type_name: &str) -> PgError {
     PgError::new(
@@ -227,7 +227,7 @@ fn parse_unsigned32(text: &str, type_name: &str) -> PgResult<u32> {
 }
 
 /// Parses an unsigned ID as C's `strtoul` with base 0 does: leading whitespace, a sign, and decimal, `0x` or octal
-/// digits. Never fails unless [`DeletionBehavior::StrictUnsignedInput`] is on.
+/// digits. Never fails unless [`Behavior::StrictUnsignedInput`] is on.
 fn parse_unsigned(text: &str, type_name: &str) -> PgResult<u64> {
     let trimmed = text.trim_start_matches(is_c_space);
     let (negative, body) = match trimmed.as_bytes() {

@@ -422,7 +422,7 @@ fn generic_send(datum: &Datum, type_oid: Oid, env: &dyn Env, out: &mut Vec<u8>) 
     }
 }
 
-/// `42883` for a type that has no binary form.
+/// Returns the `42883` error for a type that has no binary form.
 fn no_binary_io_error(type_oid: Oid, direction: &str, env: &dyn Env) -> PgResult<PgError> {
     let name = env.type_name(type_oid, -1)?;
     let message = format!("no binary {direction} function available for type {name}");

@@ -18,9 +18,9 @@ use std::cmp::Ordering;
 /// A `jsonb` value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Jsonb {
-    /// `null`
+    /// The JSON value `null`.
     Null,
-    /// `true` or `false`
+    /// The JSON value `true` or `false`.
     Bool(bool),
     /// A finite number; it keeps its trailing zeros.
     Number(Numeric),
@@ -38,7 +38,7 @@ const MAX_PART_BYTES: usize = 0x0FFF_FFFF;
 /// The maximum number of elements or members (PostgreSQL's `JB_CMASK`).
 const MAX_PARTS: usize = 0x0FFF_FFFF;
 
-/// Order of keys in an object.
+/// Compares two object keys in their stored order: by length, then by bytes.
 pub(crate) fn key_order(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.as_bytes().cmp(b.as_bytes()))
 }
@@ -79,7 +79,7 @@ impl Jsonb {
         })
     }
 
-    /// A string.
+    /// Builds a `jsonb` string.
     ///
     /// # Errors
     /// `54000` when it is too long.
@@ -89,7 +89,7 @@ impl Jsonb {
         Ok(Jsonb::String(value))
     }
 
-    /// An array.
+    /// Builds a `jsonb` array.
     ///
     /// # Errors
     /// `54000` for too many elements.
@@ -301,7 +301,8 @@ impl Jsonb {
         }
     }
 
-    /// The hash that assigned rows to partitions up to storage format 4.
+    /// Computes the older `jsonb` hash that Redoubt used up to storage format 4. Tables that were hash-partitioned
+    /// under those formats still use it.
     pub(crate) fn hash_format_4(&self, width: HashWidth) -> u64 {
         self.hash_from(width.seed(), width)
     }
@@ -380,13 +381,13 @@ const ENTRY_CONTAINER: u32 = 0x5000_0000;
 const ENTRY_KIND: u32 = 0x7000_0000;
 const ENTRY_HAS_OFFSET: u32 = 0x8000_0000;
 const COUNT_MASK: u32 = 0x0FFF_FFFF;
-/// One entry in this many stores an offset instead of a length.
+/// The interval between the entries of a stored container that hold an offset. All other entries hold a length.
 const OFFSET_STRIDE: usize = 32;
 
 impl Jsonb {
-    /// The stored form: PostgreSQL's `JsonbContainer` (`src/include/utils/jsonb.h`), a header with
-    /// flags and a count, one entry of four bytes for each part, then the parts; an object has all
-    /// keys before all values. Little-endian, without alignment, numbers in their binary form.
+    /// Serializes the value to its stored form, PostgreSQL's `JsonbContainer` (`src/include/utils/jsonb.h`): a header
+    /// with flags and a count, a four-byte entry for each key and value, and then their data. An object has all keys
+    /// before all values. The format is little-endian and unaligned, and numbers are in their binary form.
     ///
     /// # Errors
     /// `54000` for a container beyond 256 MB, `54001` for values nested more deeply than input may be.
@@ -490,7 +491,7 @@ fn check_depth(value: &Jsonb) -> PgResult<()> {
 mod tests {
     use super::*;
 
-    /// In ascending order.
+    /// Test values as JSON text, in ascending `jsonb` order.
     const SORTED: &[&str] = &[
         "[]",
         "null",

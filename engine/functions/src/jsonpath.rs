@@ -39,11 +39,11 @@ pub(crate) enum Step {
     Number(Numeric),
     String(String),
     Variable(String),
-    /// `$`
+    /// `$`, the document that is being queried.
     Root,
-    /// `@`
+    /// `@`, the item that a filter is testing.
     Current,
-    /// `last`
+    /// `last`, the index of an array's last element.
     Last,
     Unary(Unary, Chain),
     Binary(Binary, Chain, Chain),
@@ -52,25 +52,26 @@ pub(crate) enum Step {
         pattern: String,
         flags: RegexFlags,
     },
-    /// `.key`
+    /// `.key`, which selects an object's member.
     Key(String),
-    /// `.*`
+    /// `.*`, which selects the values of all members of an object.
     AnyKey,
-    /// `[*]`
+    /// `[*]`, which selects all elements of an array.
     AnyArray,
-    /// `[0, 2 to last]`
+    /// A list of array subscripts and subscript ranges, such as `[0, 2 to last]`.
     Subscripts(Vec<(Chain, Option<Chain>)>),
-    /// `.**{first to last}`, `u32::MAX` standing for `last`.
+    /// `.**{m to n}`, which selects the values nested at depths `m` to `n`. A depth of `u32::MAX` stands for the
+    /// keyword `last`.
     Any {
         first: u32,
         last: u32,
     },
-    /// `?(predicate)`
+    /// `?(predicate)`, which keeps the items that satisfy the predicate.
     Filter(Chain),
     Method(Method),
-    /// `.integer()`, `.decimal(precision, scale)`
+    /// A type conversion method with its arguments, such as `.integer()` or `.decimal(precision, scale)`.
     Convert(convert::Conversion, Vec<Numeric>),
-    /// `.datetime(template)`
+    /// `.datetime(template)`, which parses a string as a date or time. The template is optional.
     Datetime(Option<String>),
 }
 
@@ -121,7 +122,7 @@ pub(crate) struct RegexFlags {
     pub(crate) quote: bool,
 }
 
-/// `jsonpath`
+/// I/O functions of `jsonpath`.
 pub(crate) static JSONPATH_IO: TypeIo = TypeIo {
     input: |text, _, _| parse(text).map(|path| Datum::JsonPath(path.into())),
     output,

@@ -67,7 +67,7 @@ pub(crate) fn push_text(text: &mut String, more: &str) -> PgResult<()> {
     Ok(())
 }
 
-/// Like [`push_text`], for bytes.
+/// Appends to a byte string that will become a value, checking the size and memory limits.
 pub(crate) fn push_bytes(value: &mut Vec<u8>, more: &[u8]) -> PgResult<()> {
     let bytes = value.len() + more.len();
     check_value_size(bytes + HEADER_BYTES)?;

@@ -8,11 +8,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 /// The locales of a session.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Locales {
-    /// `lc_time`.
+    /// The locale for month and day names (`lc_time`).
     pub time: Locale,
-    /// `lc_numeric`.
+    /// The locale for formatting numbers (`lc_numeric`).
     pub numeric: Locale,
-    /// `lc_monetary`.
+    /// The locale for formatting amounts of money (`lc_monetary`).
     pub monetary: Locale,
 }
 

@@ -163,7 +163,7 @@ fn times_reversed<T: Into<i64>>(a: T, b: i64) -> PgResult<i64> {
     times(b, a)
 }
 
-/// Integer division drops the fraction of a cent.
+/// Divides an amount by an integer, dropping any fraction of a cent.
 fn divide_by_integer<T: Into<i64>>(a: i64, b: T) -> PgResult<i64> {
     match b.into() {
         0 => Err(division_by_zero()),

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// Base of the digits.
+/// The radix in which a `numeric` stores its digits.
 pub(crate) const BASE: i32 = 10_000;
 
 /// The number of decimal digits in one base-10000 digit.
@@ -23,7 +23,7 @@ pub(crate) const DEC_DIGITS: i32 = 4;
 /// The greatest number of decimals that a result keeps (`NUMERIC_DSCALE_MAX`).
 pub(crate) const MAX_STORED_SCALE: i32 = 16_383;
 
-/// The greatest weight of a first digit (`NUMERIC_WEIGHT_MAX`).
+/// The greatest weight of a number, that is, the power of 10000 of its first digit (`NUMERIC_WEIGHT_MAX`).
 pub(crate) const MAX_WEIGHT: i32 = 32_767;
 
 /// The greatest precision and scale that can be declared. It is also the greatest scale that division and other inexact
@@ -40,12 +40,12 @@ pub(crate) type Digits = SmallVec<[i16; 8]>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
     NegInf,
-    /// Below zero.
+    /// A finite number below zero.
     Negative,
-    /// Zero or above.
+    /// A finite number that is zero or above.
     Positive,
     PosInf,
-    /// Greater than everything.
+    /// Not a number. It sorts above all other values.
     NaN,
 }
 
@@ -63,7 +63,7 @@ pub struct Numeric {
     pub(crate) digits: Digits,
 }
 
-/// `22003` for a number that does not fit PostgreSQL's storage format.
+/// Returns the `22003` error for a number that does not fit PostgreSQL's storage format.
 #[cold]
 pub(crate) fn format_overflow() -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format")
@@ -86,12 +86,12 @@ impl Numeric {
         Numeric { dscale, ..Self::zero() }
     }
 
-    /// One.
+    /// Returns the number 1.
     pub(crate) fn one() -> Self {
         Numeric::from(1)
     }
 
-    /// Not a number.
+    /// Returns NaN (not a number).
     pub fn nan() -> Self {
         Numeric { kind: Kind::NaN, ..Self::zero() }
     }
@@ -121,7 +121,7 @@ impl Numeric {
         matches!(self.kind, Kind::NegInf | Kind::PosInf)
     }
 
-    /// -1, 0 or 1; 0 for NaN.
+    /// Returns the sign as -1, 0 or 1. NaN gives 0.
     pub(crate) fn signum(&self) -> i32 {
         match self.kind {
             Kind::NegInf | Kind::Negative => -1,
@@ -295,8 +295,8 @@ impl Numeric {
         }
     }
 
-    /// Appends the memory-comparable key: a class byte, the weight, each digit plus one, and a terminating zero.
-    /// Everything after the class byte is complemented for negative numbers.
+    /// Appends the memory-comparable key: a byte for the sign or special value, the weight, each digit plus one, and a
+    /// terminating zero. Everything after the first byte is complemented for negative numbers.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         let class = match self.kind {
             Kind::NegInf => 1,
@@ -453,7 +453,7 @@ impl Numeric {
         Some((if self.kind == Kind::Negative { -units } else { units }, self.dscale))
     }
 
-    /// `units * 10^-scale`, showing `scale` decimals.
+    /// Returns the number `units * 10^-scale`, with `scale` as its display scale.
     pub(crate) fn from_units(units: i128, scale: i32) -> Self {
         // Shift by powers of ten to a whole number of base-10000 digits.
         let padding = (-scale).rem_euclid(DEC_DIGITS);

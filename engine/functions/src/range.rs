@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 /// A range type's entry in `pg_range`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeType {
-    /// The range type.
+    /// The OID of the range type.
     pub oid: Oid,
     /// The corresponding multirange type.
     pub multirange: Oid,
@@ -27,7 +27,7 @@ pub struct RangeType {
     pub collator: Option<&'static Collator>,
 }
 
-/// `int4range_canonical`, `daterange_canonical` and `int8range_canonical`.
+/// The OIDs of the built-in functions `int4range_canonical`, `daterange_canonical` and `int8range_canonical`.
 pub const CANONICAL_FUNCTIONS: [Oid; 3] = [3914, 3915, 3928];
 
 #[rustfmt::skip]
@@ -45,19 +45,19 @@ pub fn builtin_range(oid: Oid) -> Option<RangeType> {
     BUILTIN_RANGES.into_iter().find(|range| range.oid == oid || range.multirange == oid)
 }
 
-/// One end of a span.
+/// The lower or upper bound of a range.
 #[derive(Clone, Debug)]
 pub enum Bound {
-    /// The span is unbounded on this side.
+    /// The range is unbounded on this side.
     Infinite,
-    /// The value belongs to the span.
+    /// An inclusive bound: the value belongs to the range.
     Inclusive(Datum),
-    /// The span ends just before, or begins just after the value.
+    /// An exclusive bound: the range ends just before the value, or begins just after it.
     Exclusive(Datum),
 }
 
 impl Bound {
-    /// The value at the end, if there is one.
+    /// Returns the bound's value, or `None` if the bound is infinite.
     pub fn value(&self) -> Option<&Datum> {
         match self {
             Bound::Infinite => None,
@@ -65,7 +65,8 @@ impl Bound {
         }
     }
 
-    /// Returns the bound of the adjacent span on the other side: the same value with inclusive and exclusive swapped.
+    /// Returns the same bound with inclusive and exclusive swapped. That is the bound of the adjacent range on the
+    /// other side.
     fn opposite(&self) -> Bound {
         match self {
             Bound::Infinite => Bound::Infinite,
@@ -75,7 +76,7 @@ impl Bound {
     }
 }
 
-/// All values between two bounds; never empty.
+/// A non-empty interval of values between two bounds. A range consists of at most one, and a multirange of any number.
 #[derive(Clone, Debug)]
 pub struct Span {
     /// The lower bound.
@@ -99,7 +100,7 @@ pub struct RangeValue {
 }
 
 impl RangeValue {
-    /// A value whose bounds compare in this order.
+    /// Creates a range or multirange value whose bounds are compared by `order`.
     pub fn new(type_oid: Oid, order: ValueOrder, spans: SmallVec<[Span; 1]>) -> RangeValue {
         RangeValue { type_oid, subtype: order.type_oid, collator: order.collator, spans }
     }

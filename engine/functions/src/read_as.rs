@@ -6,7 +6,8 @@ use crate::Datum;
 use crate::extension::CtypeRules;
 use redoubt_error::PgResult;
 
-/// The current type of a column whose stored values may still have an earlier type.
+/// The conversion to apply when reading a column whose stored values may still have an earlier type. Each variant names
+/// the column's current type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadAs {
     /// A `timestamp` column that may contain stored `timestamptz` values.

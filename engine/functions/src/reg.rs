@@ -19,27 +19,27 @@ macro_rules! reg_io {
 }
 
 reg_io! {
-    /// `regproc`.
+    /// I/O functions of `regproc`.
     REGPROC_IO = Proc;
-    /// `regprocedure`.
+    /// I/O functions of `regprocedure`.
     REGPROCEDURE_IO = Procedure;
-    /// `regoper`.
+    /// I/O functions of `regoper`.
     REGOPER_IO = Oper;
-    /// `regoperator`.
+    /// I/O functions of `regoperator`.
     REGOPERATOR_IO = Operator;
-    /// `regclass`.
+    /// I/O functions of `regclass`.
     REGCLASS_IO = Class;
-    /// `regtype`.
+    /// I/O functions of `regtype`.
     REGTYPE_IO = Type;
-    /// `regrole`.
+    /// I/O functions of `regrole`.
     REGROLE_IO = Role;
-    /// `regnamespace`.
+    /// I/O functions of `regnamespace`.
     REGNAMESPACE_IO = Namespace;
-    /// `regconfig`.
+    /// I/O functions of `regconfig`.
     REGCONFIG_IO = Config;
-    /// `regdictionary`.
+    /// I/O functions of `regdictionary`.
     REGDICTIONARY_IO = Dictionary;
-    /// `regcollation`.
+    /// I/O functions of `regcollation`.
     REGCOLLATION_IO = Collation;
 }
 
@@ -124,7 +124,7 @@ fn output(kind: RegKind, datum: &Datum, env: &dyn Env, out: &mut Vec<u8>) -> PgR
     Ok(())
 }
 
-/// `text::regclass`.
+/// Implements the cast from `text` to `regclass`.
 fn text_regclass(ctx: &CallContext<'_>, text: &str) -> PgResult<OidArg> {
     input(RegKind::Class, text, ctx.env).map(OidArg)
 }

@@ -46,11 +46,12 @@ const MAX_CACHED_BYTES: usize = 8 << 20;
 /// The approximate memory needed to compile one byte of a pattern.
 const COMPILE_BYTES_PER_PATTERN_BYTE: usize = 200;
 
-/// The maximum number of attempts at dissecting one text. Beyond it the expression is reported as too complex.
+/// The maximum number of attempts at dividing one matched text among the subexpressions to find the capture groups.
+/// Beyond it the expression is reported as too complex.
 const MAX_ATTEMPTS: usize = 5_000_000;
 
-/// The library's own search, which cannot be interrupted, is used while the text's size times the automata's size stays
-/// below this. That takes some tens of milliseconds at worst.
+/// The limit on the text's size times the automata's size, up to which the search of `regex-automata` is used. That
+/// search cannot be interrupted, and at this limit it takes some tens of milliseconds at worst.
 const MAX_UNCHECKED_WORK: usize = 1 << 28;
 
 /// A match: the range of the whole match, and of each group that participated.
@@ -65,12 +66,13 @@ pub(crate) struct Regex {
     tree: Tree,
     /// The approximate memory used by the expression and its pattern, before any search.
     bytes: usize,
-    /// Finds whether and where a match starts; treats lookaround as satisfied.
+    /// The `regex-automata` search that finds whether and where a match starts. It cannot be interrupted, and treats
+    /// lookaround as always satisfied.
     search: meta::Regex,
-    /// The maximum length of a text that is passed to `search`.
+    /// The maximum length of a text that is passed to `fast_search`.
     max_unchecked_bytes: usize,
-    /// The interruptible search used for longer texts. It is `None` for a word list too large for an automaton, which
-    /// `search` matches in one pass.
+    /// The interruptible search used for long texts, built on first use. It is `None` if the pattern is a list of words
+    /// too large for an automaton, which `fast_search` matches in one pass.
     stepping: OnceCell<Option<RefCell<InterruptibleSearch>>>,
     is_regular: bool,
     /// Whether every match ends at the end of the text.
@@ -90,7 +92,7 @@ pub(crate) fn too_complex() -> redoubt_error::PgError {
     invalid("regular expression is too complex")
 }
 
-/// Evaluates the operator `~` under the collation `C`.
+/// Evaluates the operator `~` under the collation `"C"`.
 ///
 /// # Errors
 /// Fails if the expression is malformed or too complex.
@@ -345,7 +347,8 @@ fn to_hir(tree: &Tree, id: NodeId, relaxed: bool) -> Hir {
     }
 }
 
-/// The state of dissecting a matched text among the subexpressions, to find the groups.
+/// The state of the search for capture groups. It divides a matched text among the subexpressions, which PostgreSQL
+/// calls dissecting the match.
 struct Dissection<'a> {
     regex: &'a Regex,
     text: &'a str,
@@ -354,8 +357,8 @@ struct Dissection<'a> {
 }
 
 impl Dissection<'_> {
-    /// Dissects the text matched by one node. Returns false if the node cannot match exactly that text. Groups remain
-    /// set only on success.
+    /// Divides the text from `start` to `end` among a node's subexpressions, and records the capture groups. Returns
+    /// false if the node cannot match exactly that text. Groups remain set only on success.
     fn dissect(&mut self, id: NodeId, start: usize, end: usize) -> PgResult<bool> {
         self.attempts += 1;
         crate::interrupts::check()?;
@@ -447,9 +450,9 @@ impl Dissection<'_> {
         Ok(false)
     }
 
-    /// A fast path tried before [`Self::dissect_sequence`], for a sequence that its automaton matches exactly. If a
-    /// part has only one possible end, the rest is known to match from there, and parts after the last group are
-    /// skipped.
+    /// Finds the capture groups of a sequence that has no lookaround or back references. It is a fast path tried before
+    /// [`Self::dissect_sequence`]. If a part has only one possible end, the rest is known to match from there, and
+    /// parts after the last group are skipped.
     fn dissect_regular_sequence(
         &mut self,
         id: NodeId,
@@ -491,8 +494,8 @@ impl Dissection<'_> {
         Ok(true)
     }
 
-    /// Dissects a sequence starting at part `first`. That part takes its preferred length among those that let the rest
-    /// match.
+    /// Divides a matched text among the parts of a sequence, starting at part `first`. That part takes its preferred
+    /// length among those that let the rest match.
     #[recursive::recursive]
     fn dissect_sequence(&mut self, id: NodeId, first: usize, start: usize, end: usize) -> PgResult<bool> {
         let regex = self.regex;
@@ -519,9 +522,9 @@ impl Dissection<'_> {
         Ok(false)
     }
 
-    /// Dissects a repetition. Each iteration takes the length that the repeated part prefers, and groups keep what the
-    /// last iteration matched. Empty iterations are made only if the minimum count requires them, but one iteration is
-    /// tried even if none is required, so that groups are set.
+    /// Divides a matched text among the iterations of a repetition. Each iteration takes the length that the repeated
+    /// part prefers, and groups keep what the last iteration matched. Empty iterations are made only if the minimum
+    /// count requires them, but one iteration is tried even if none is required, so that groups are set.
     fn dissect_repetition(
         &mut self,
         node: NodeId,

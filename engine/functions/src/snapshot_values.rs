@@ -7,7 +7,7 @@ use crate::{CallContext, Datum, Oid, Rows, ScalarFn, SrfFn, types};
 use redoubt_error::{PgError, PgResult, code};
 use std::fmt::Write;
 
-/// `pg_snapshot`, `txid_snapshot`
+/// I/O functions of `pg_snapshot` and `txid_snapshot`.
 pub(crate) static SNAPSHOT_IO: TypeIo = TypeIo {
     input: |text, _, _| match SnapshotValue::parse(text) {
         Some(value) => Ok(Datum::text(value.to_text())),

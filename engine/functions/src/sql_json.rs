@@ -9,79 +9,87 @@ pub(crate) mod table;
 
 pub use query::fallback_needed;
 
-/// `(value, text of its FORMAT clause)`: parses the value as JSON.
+/// The name of the internal function that implements a FORMAT clause by parsing a value as JSON. Its arguments are the
+/// value and the text of the clause.
 pub const FORMAT: &str = "sql_json_format";
-/// `(value)`: casts the result of a constructor or an aggregate to the type of its RETURNING clause.
+/// The name of the internal function that casts the result of a JSON constructor or aggregate, its only argument, to
+/// the type of the RETURNING clause.
 pub const RETURNING: &str = "sql_json_returning";
-/// `(ABSENT ON NULL, WITH UNIQUE KEYS, key, value, ...)`: JSON_OBJECT().
+/// The name of the internal function that implements `JSON_OBJECT()`. Its arguments are flags for ABSENT ON NULL and
+/// WITH UNIQUE KEYS, followed by alternating keys and values.
 pub const OBJECT: &str = "sql_json_object";
-/// `(ABSENT ON NULL, value, ...)`: JSON_ARRAY().
+/// The name of the internal function that implements `JSON_ARRAY()`. Its arguments are a flag for ABSENT ON NULL,
+/// followed by the values.
 pub const ARRAY: &str = "sql_json_array";
-/// `(value, WITH UNIQUE KEYS)`: JSON().
+/// The name of the internal function that implements `JSON()`. Its arguments are the value and a flag for WITH UNIQUE
+/// KEYS.
 pub const PARSE: &str = "sql_json_parse";
-/// `(value)`: JSON_SCALAR().
+/// The name of the internal function that implements `JSON_SCALAR()`. Its only argument is the value.
 pub const SCALAR: &str = "sql_json_scalar";
-/// `(value)`: JSON_SERIALIZE().
+/// The name of the internal function that implements `JSON_SERIALIZE()`. Its only argument is the value.
 pub const SERIALIZE: &str = "sql_json_serialize";
-/// `(value, "value" | "scalar" | "array" | "object", WITH UNIQUE KEYS)`: IS JSON.
+/// The name of the internal function that implements `IS JSON`. Its arguments are the value, the required kind
+/// (`"value"`, `"scalar"`, `"array"` or `"object"`), and a flag for WITH UNIQUE KEYS.
 pub const PREDICATE: &str = "sql_json_predicate";
-/// [`Arguments`] with one clause: JSON_EXISTS, JSON_QUERY and JSON_VALUE.
+/// The name of the internal function that implements JSON_EXISTS, JSON_QUERY and JSON_VALUE. It takes [`JsonQueryArgs`]
+/// with one clause.
 pub const QUERY: &str = "sql_json_query";
-/// JSON_TABLE. Its [`Arguments`] have one clause for each row path, followed by that path's columns and then its nested
-/// paths.
+/// The name of the internal function that implements JSON_TABLE. Its [`JsonQueryArgs`] have one clause for each row
+/// path, followed by that path's columns and then its nested paths.
 pub const TABLE: &str = "json_table";
 
-/// The values of [`Clause::kind`].
+/// The values of [`PathClause::kind`].
 pub mod kind {
-    /// JSON_EXISTS, or an EXISTS column.
+    /// The clause kind of JSON_EXISTS, and of an EXISTS column of JSON_TABLE.
     pub const EXISTS: &str = "JSON_EXISTS";
-    /// JSON_QUERY, or a formatted column.
+    /// The clause kind of JSON_QUERY, and of a formatted column of JSON_TABLE.
     pub const QUERY: &str = "JSON_QUERY";
-    /// JSON_VALUE, or a scalar column.
+    /// The clause kind of JSON_VALUE, and of a scalar column of JSON_TABLE.
     pub const VALUE: &str = "JSON_VALUE";
-    /// FOR ORDINALITY.
+    /// The clause kind of a FOR ORDINALITY column of JSON_TABLE.
     pub const ORDINALITY: &str = "ORDINALITY";
-    /// A row path, whose items become rows.
+    /// The clause kind of a JSON_TABLE path whose items become rows.
     pub const ROWS: &str = "ROWS";
 }
 
-/// The number of arguments that one [`Clause`] occupies.
+/// The number of function arguments that one [`PathClause`] occupies.
 const CLAUSE_ARGS: usize = 12;
 
-/// The argument positions of the DEFAULT expressions of ON EMPTY and ON ERROR in a call of [`QUERY`].
+/// The argument positions of the DEFAULT expressions of ON EMPTY and ON ERROR, in a call of the function named by
+/// [`QUERY_FN_NAME`].
 pub const DEFAULT_ARGS: [usize; 2] = [11, 13];
 
 /// A path expression, with the options that determine how its items become a result.
 pub struct Clause<T> {
-    /// One of [`kind`].
+    /// The kind of clause: one of the constants in [`kind`].
     pub kind: T,
     /// The name of the column or path; NULL outside of JSON_TABLE.
     pub name: T,
-    /// The number of row paths that the clause is nested in.
+    /// The number of JSON_TABLE row paths that the clause is nested in.
     pub depth: T,
-    /// A `jsonpath`.
+    /// The path expression, a `jsonpath`.
     pub path: T,
     /// A NULL constant that carries the result's type.
     pub typed: T,
     /// The result's type modifier.
     pub typmod: T,
-    /// Whether the wrapper is unconditional; NULL for none.
+    /// The WITH WRAPPER option: true for UNCONDITIONAL, false for CONDITIONAL, and NULL for no wrapper.
     pub wrapper: T,
-    /// OMIT QUOTES.
+    /// Whether OMIT QUOTES was specified.
     pub omits_quotes: T,
     /// The ON EMPTY behavior: its keywords in upper case, and the value of its DEFAULT expression.
     pub on_empty: [T; 2],
-    /// The ON ERROR behavior, in the same form as `on_empty`.
+    /// The ON ERROR behavior: its keywords in upper case, and the value of its DEFAULT expression.
     pub on_error: [T; 2],
 }
 
-/// The arguments of a query function or of JSON_TABLE. `T` is an expression, a type or a value.
+/// The arguments of JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE. `T` is an expression, a type or a value.
 pub struct Arguments<T> {
     /// The input document, a `jsonb`.
     pub document: T,
-    /// The clauses. There is at least one.
+    /// The path expressions with their options. There is at least one.
     pub clauses: Vec<Clause<T>>,
-    /// The names and values of the variables.
+    /// The names and values of the variables of the PASSING clause.
     pub passing: Vec<[T; 2]>,
 }
 
@@ -101,7 +109,7 @@ impl<T> Arguments<T> {
 }
 
 impl<'a, T> Arguments<&'a T> {
-    /// The reverse of [`Arguments::into_list`].
+    /// Parses a flat argument list. It is the reverse of [`JsonQueryArgs::into_list`].
     pub fn from_list(list: &'a [T], count: i32) -> Self {
         let (clauses, passing) = list[2..].split_at(count as usize * CLAUSE_ARGS);
         let clause = |args: &'a [T; CLAUSE_ARGS]| {

@@ -1,4 +1,4 @@
-//! `uuid`, `pg_lsn` and `tid`.
+//! The types `uuid`, `pg_lsn` and `tid`.
 
 use crate::args::{FromDatum, IntoDatum, LsnArg, UuidArg, builtins};
 use crate::compare::generic as op;
@@ -8,7 +8,7 @@ use crate::numeric::Numeric;
 use crate::{Datum, TidValue};
 use redoubt_error::{PgError, PgResult, code};
 
-/// `uuid`.
+/// I/O functions of `uuid`.
 pub(crate) static UUID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_uuid(text).map(Datum::Uuid).ok_or_else(|| invalid_syntax("uuid", text)),
     output: |datum, _, out| {
@@ -31,7 +31,7 @@ pub(crate) static UUID_IO: TypeIo = TypeIo {
     },
 };
 
-/// 32 digits, optionally in braces, with optional hyphens after every four digits.
+/// Parses a UUID: 32 hexadecimal digits, optionally in braces, with optional hyphens after every four digits.
 fn parse_uuid(text: &str) -> Option<[u8; 16]> {
     let mut rest = match text.strip_prefix('{') {
         Some(inner) => inner.strip_suffix('}')?,
@@ -67,7 +67,7 @@ fn uuid_cmp(a: UuidArg, b: UuidArg) -> i32 {
     }
 }
 
-/// `pg_lsn`: two hexadecimal halves.
+/// I/O functions of `pg_lsn`, whose text form is two 32-bit hexadecimal numbers separated by a slash.
 pub(crate) static LSN_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_lsn(text).map(Datum::Lsn).ok_or_else(|| invalid_syntax("pg_lsn", text)),
     output: |datum, _, out| {
@@ -133,7 +133,7 @@ fn lsn_minus_bytes(lsn: LsnArg, bytes: &Numeric) -> PgResult<LsnArg> {
     number_to_lsn(&lsn_number(lsn).minus(bytes)?)
 }
 
-/// `tid`: block and line pointer.
+/// I/O functions of `tid`, which consists of a block number and a line pointer number.
 pub(crate) static TID_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_tid(text).map(Datum::Tid).ok_or_else(|| invalid_syntax("tid", text)),
     output: |datum, _, out| {
@@ -155,8 +155,8 @@ pub(crate) static TID_IO: TypeIo = TypeIo {
     },
 };
 
-/// `(block,slot)`. What precedes the parenthesis and follows the closing one is ignored, missing
-/// digits read as zero, and a negative block wraps around, as in PostgreSQL.
+/// Parses a `tid` written as `(block,slot)`. As in PostgreSQL, text outside the parentheses is ignored, missing digits
+/// read as zero, and a negative block number wraps around.
 fn parse_tid(text: &str) -> Option<TidValue> {
     let (_, inner) = text.split_once('(')?;
     let (block, slot) = inner.split_once(',')?;

@@ -18,10 +18,10 @@ use std::sync::Arc;
 /// The maximum length of a `name` in bytes, excluding PostgreSQL's terminating zero.
 pub const NAME_MAX_BYTES: usize = 63;
 
-/// A typmod of these types is the declared length plus this header size.
+/// The size of PostgreSQL's length word. The type modifier of `varchar(n)` and `char(n)` is `n` plus this number.
 const TYPMOD_HEADER: i32 = 4;
 
-/// `isspace` in the C locale.
+/// Whether a character is whitespace according to C's `isspace` in the C locale.
 pub fn is_c_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0B' | '\x0C' | '\r')
 }
@@ -31,7 +31,7 @@ fn output_text(datum: &Datum, _env: &dyn crate::Env, out: &mut Vec<u8>) -> PgRes
     Ok(())
 }
 
-/// `text`, `unknown` and C strings.
+/// I/O functions of `text`, `unknown` and `cstring`.
 pub(crate) static TEXT_IO: TypeIo = TypeIo {
     input: |text, _, _| Ok(Datum::text(text)),
     output: output_text,
@@ -39,7 +39,7 @@ pub(crate) static TEXT_IO: TypeIo = TypeIo {
     send: output_text,
 };
 
-/// `varchar`.
+/// I/O functions of `varchar`.
 pub(crate) static VARCHAR_IO: TypeIo = TypeIo {
     input: |text, typmod, _| coerce_varchar(text, typmod, false).map(Datum::text),
     output: output_text,
@@ -47,7 +47,7 @@ pub(crate) static VARCHAR_IO: TypeIo = TypeIo {
     send: output_text,
 };
 
-/// `bpchar`, which is `char(n)`.
+/// I/O functions of `bpchar`, which is `char(n)`.
 pub(crate) static BPCHAR_IO: TypeIo = TypeIo {
     input: |text, typmod, _| coerce_bpchar(text, typmod, false).map(Datum::text),
     output: output_text,
@@ -55,7 +55,7 @@ pub(crate) static BPCHAR_IO: TypeIo = TypeIo {
     send: output_text,
 };
 
-/// `name`.
+/// I/O functions of `name`.
 pub(crate) static NAME_IO: TypeIo = TypeIo {
     input: |text, _, _| Ok(Datum::text(truncate_name(text))),
     output: output_text,
@@ -86,7 +86,7 @@ fn nth_char_offset(text: &str, index: usize) -> Option<usize> {
     text.char_indices().nth(index).map(|(offset, _)| offset)
 }
 
-/// `22001` for a value that does not fit.
+/// Returns the `22001` error for a string that is too long for its type.
 fn too_long(type_name: &str, limit: usize) -> PgError {
     PgError::new(code::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {type_name}({limit})"))
 }

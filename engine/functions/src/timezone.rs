@@ -42,14 +42,14 @@ pub struct Zone {
     first_kind: usize,
     /// The transitions in ascending order: a Unix time, and the index of the local time type that starts then.
     transitions: Vec<(i64, usize)>,
-    /// Whether the table repeats every 400 years after its end. `repeats_before` says the same of times before its
-    /// start.
+    /// Whether times after the last transition follow the transition table, repeated every 400 years.
+    /// `repeats_before_table` says the same of times before the first transition.
     repeats_after: bool,
     repeats_before: bool,
 }
 
 impl Zone {
-    /// Coordinated universal time, the default.
+    /// Returns the zone UTC, which is the default.
     pub fn utc() -> Arc<Zone> {
         static UTC: LazyLock<Arc<Zone>> =
             LazyLock::new(|| Zone::load("UTC").unwrap_or_else(|| Zone::fixed_named("UTC", 0, "UTC")));

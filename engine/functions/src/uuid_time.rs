@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 const UNIX_EPOCH_US: i64 = -UNIX_TO_POSTGRES_EPOCH_S * 1_000_000;
 /// 1582-10-15, the epoch of version 1 UUIDs.
 const GREGORIAN_EPOCH_US: i64 = UNIX_EPOCH_US - 12_219_292_800_000_000;
-/// Version 7 divides a millisecond into 4096 steps, so it can distinguish quarters of a microsecond.
+/// The number of clock ticks per microsecond when generating version 7 UUIDs. Such a UUID divides a millisecond into
+/// 4096 steps, so it can distinguish quarters of a microsecond.
 const TICKS_PER_US: i64 = 4;
 
-/// Returns the current time in ticks, strictly increasing with each call, so that one instance's UUIDs ascend even if
-/// the clock is set back.
+/// Returns the current time in quarters of a microsecond. The result increases with each call, so that the UUIDs that
+/// one instance generates ascend even if the clock is set back.
 fn next_tick(now_us: i64) -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(i64::MIN);
     NEXT.fetch_max(now_us * TICKS_PER_US, Relaxed);
@@ -47,7 +48,8 @@ fn shifted_version_7(ctx: &CallContext<'_>, shift: Interval) -> PgResult<UuidArg
     Ok(uuid)
 }
 
-/// `uuid_extract_version`: NULL unless the UUID has the RFC's variant, the only one with versions.
+/// Implements `uuid_extract_version`. Returns NULL unless the UUID has the variant that RFC 9562 defines, which is the
+/// only one with version numbers.
 fn version(uuid: UuidArg) -> Option<i16> {
     (uuid.0[8] >> 6 == 0b10).then_some(i16::from(uuid.0[6] >> 4))
 }

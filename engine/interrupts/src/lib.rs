@@ -131,13 +131,14 @@ impl WorkerContext {
         WorkerContext { source: CURRENT.with_borrow(Clone::clone), account: memory::current_account() }
     }
 
-    /// Uses the calling thread's memory account with a separate interrupt source, because reporting one of the
-    /// session's own interrupts would consume it.
+    /// Creates a context with the calling thread's memory account and a separate interrupt source. A worker cannot
+    /// share the session's source, because reporting an interrupt consumes it.
     pub fn new(source: Arc<dyn Interruptible>) -> WorkerContext {
         WorkerContext { source: Some(source), account: memory::current_account() }
     }
 
-    /// Uses the calling thread's memory account and no interrupt source, for work that is done in short pieces.
+    /// Creates a context with the calling thread's memory account and no interrupt source, for work that is done in
+    /// short pieces.
     pub fn without_interrupts() -> WorkerContext {
         WorkerContext { source: None, account: memory::current_account() }
     }
@@ -164,7 +165,7 @@ impl WorkerContext {
 
 struct Task<F> {
     delegation: WorkerContext,
-    /// `Some` until the task is dropped.
+    /// The wrapped future. It is `None` only while this wrapper is being dropped.
     future: Option<Pin<Box<F>>>,
 }
 

@@ -34,10 +34,10 @@ use std::time::{Duration, Instant};
 pub const STEP_BYTES: usize = 4 << 20;
 /// The number of bytes that a thread may allocate and free between two samples of its counters.
 const SAMPLE_BYTES: u64 = 1 << 20;
-/// The interval between measurements near the limit. Allocated memory only becomes resident when it is written to,
-/// which the allocator's counters do not show.
+/// The interval between measurements of the process's memory while it is near the limit. Timed measurements are needed
+/// because allocated memory only becomes resident when it is written to, which the allocator's counters do not show.
 const MEASURE_EVERY: Duration = Duration::from_millis(5);
-/// The value of [`Meter::next_sample`] for a thread whose allocations are not charged to any account.
+/// The value of [`AllocationMeter::next_sample_bytes`] for a thread whose allocations are not charged to any account.
 const NEVER: u64 = u64::MAX;
 
 /// A thread's allocation counters, and how much of them has been charged to an account.
@@ -162,8 +162,8 @@ impl Account {
         run()
     }
 
-    /// Like [`Account::charge`], for a client's statement or a job. Only such work can be aborted to free memory for
-    /// other statements.
+    /// Like [`Account::run_charged`], for a client's statement or a job. Only such work can be aborted to free memory
+    /// for other statements.
     #[inline]
     pub fn run_statement<T>(self: &Arc<Self>, run: impl FnOnce() -> T) -> T {
         struct End<'a>(Option<&'a Arc<Account>>);
@@ -224,8 +224,8 @@ fn flush_charges(account: &Account) -> i64 {
     account.retained_bytes()
 }
 
-/// Updates the account, and measures the process's memory if a measurement is due. A nonzero `declared_block_bytes`
-/// forces a measurement.
+/// Charges the thread's recent allocations to its account, and measures the process's memory if a measurement is due.
+/// `claimed_bytes` is the size of an allocation that the caller is about to make; a nonzero value forces a measurement.
 #[cold]
 fn sample(claimed_bytes: usize) -> PgResult<()> {
     METER.with(|meter| {

@@ -12,11 +12,11 @@ pub enum AggStrategy {
     /// A single group over all rows, even if the input is empty. If all grouping sets are empty, one such group per
     /// set.
     Plain,
-    /// Input is sorted by the keys.
+    /// Groups are formed from input that is sorted by the keys.
     Sorted,
-    /// A hash table of groups.
+    /// Groups are collected in a hash table.
     Hashed,
-    /// Grouping sets, some sorted and some hashed.
+    /// Some grouping sets are computed from sorted input, and the others in hash tables.
     Mixed,
 }
 
@@ -44,8 +44,8 @@ pub struct Aggregation {
 }
 
 impl Aggregation {
-    /// Makes a node that only removes duplicates preserve all `needed` slots of each group's first row, including row
-    /// marks. Such a node returns that row in its input's slots.
+    /// Makes an aggregation that only removes duplicates keep the `needed` slots of each group's first row, including
+    /// row marks. Such a node returns that row in the same slots as its input.
     pub(crate) fn carry_columns(&mut self, needed: &SlotSet, input: &SlotSet) {
         if self.keys.first().is_some_and(|key| key.slot == self.key_outs[0]) {
             let kept = needed.iter().filter(|slot| input.contains(*slot) && !self.key_outs.contains(slot));
@@ -86,12 +86,12 @@ pub struct AggCall {
     pub filter: Option<Value>,
     /// Computes the arguments and the sort keys.
     pub program: Program,
-    /// The slot before the first argument; the transition state goes there when the transition
-    /// function is an ordinary one.
+    /// The slot just before the first argument. It receives the transition state if the transition function is an
+    /// ordinary scalar function.
     pub args: Slot,
     /// The number of aggregated arguments, excluding sort keys that are not arguments.
     pub count: u16,
-    /// Transition function.
+    /// The transition function, which adds a row to the state.
     pub transition: Transition,
     /// Whether the transition function is strict: rows with NULL arguments are skipped, and the first argument becomes
     /// the state if there is no initial value.
@@ -100,15 +100,15 @@ pub struct AggCall {
     pub initial: Datum,
     /// The state's type.
     pub state_type: Oid,
-    /// Call site of the transition function: its `arg_types` include the state's.
+    /// The call site of the transition function. Its `arg_types` include the type of the state.
     pub transition_site: SiteId,
     /// The inverse transition function, which removes a row from the state. Used in windows with a moving frame.
     pub inverse: Option<(Transition, SiteId)>,
-    /// Final function.
+    /// The final function, which computes the result from the state, if the aggregate has one.
     pub finalizer: Option<Finalizer>,
     /// For a DISTINCT aggregate, the equality comparison of each argument.
     pub distinct: Option<Vec<KeyEquality>>,
-    /// ORDER BY inside the call, or the order that DISTINCT needs.
+    /// The sort order of the aggregate's input: the call's ORDER BY, or the order that DISTINCT needs.
     pub order: Vec<SortKey>,
     /// Whether the call compares strings under a collation other than code point order.
     pub collated: bool,
@@ -120,7 +120,7 @@ pub struct AggCall {
     pub out: Slot,
     /// The result's type.
     pub result_type: Oid,
-    /// The call, for EXPLAIN.
+    /// The expression of the call, for EXPLAIN.
     pub expr: Expr,
 }
 
@@ -136,17 +136,18 @@ pub enum Transition {
 /// A final function.
 #[derive(Debug)]
 pub struct Finalizer {
-    /// The function.
+    /// The implementation of the final function.
     pub function: FinalFunction,
     /// Whether the function is strict, and so is not called on a NULL state.
     pub strict: bool,
     /// Computes the direct arguments of an ordered-set aggregate.
     pub direct: Program,
-    /// State slot for an ordinary function; direct arguments and dummy NULLs follow.
+    /// The slot that passes the state to an ordinary scalar function. The direct arguments and dummy NULLs are in the
+    /// following slots.
     pub args: Slot,
     /// The number of direct arguments and dummy NULLs.
     pub count: u16,
-    /// Call site.
+    /// The call site of the final function.
     pub site: SiteId,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Builder<'a> {
     pub frame: Vec<Datum>,
     /// Slots that hold constants or parameters and are never written during execution.
     pub fixed: SlotSet,
-    /// Slots of `$n`.
+    /// The slot of each parameter `$n`, or `None` for a parameter that is not used.
     pub params: Vec<Option<Slot>>,
     /// The range-table entries of all query levels.
     pub ranges: Vec<PlanRange>,
@@ -49,9 +49,9 @@ pub(crate) struct Builder<'a> {
     pub single_child_scans: Vec<NodeId>,
     /// The plan nodes created so far.
     pub nodes: Vec<PlanNode>,
-    /// Call sites.
+    /// The call sites of the function calls compiled so far.
     pub call_sites: Vec<CallSite>,
-    /// Subqueries in expressions.
+    /// The plans of the subqueries in expressions.
     pub subplans: Vec<SubPlan>,
     /// The FROM lists of the correlated aggregate subqueries that were converted to joins with a grouped subquery.
     pub grouped_subqueries: Vec<Vec<redoubt_analyze::query::FromItem>>,
@@ -69,10 +69,10 @@ pub(crate) struct Builder<'a> {
     pub expression_rows: f64,
     /// The estimated number of times that nested loops start the node under construction.
     pub expression_loops: f64,
-    /// The most recently assigned `Identity`.
+    /// The most recently assigned `EvaluationId`.
     pub last_identity: EvaluationId,
-    /// The subplans of each subquery in the statement. There is only one, unless rewrites have made copies that refer
-    /// to different columns.
+    /// The subplans of each subquery in the statement. A subquery has a single subplan, unless rewrites have made
+    /// copies of it that refer to different columns.
     pub planned_sublinks: BTreeMap<EvaluationId, Vec<(SubLink, SubPlanId)>>,
     /// Whether rows may be rechecked after a concurrent update. If so, every FROM item must have its own node.
     pub may_recheck_rows: bool,
@@ -84,13 +84,13 @@ pub(crate) struct Builder<'a> {
     pub writes: bool,
     /// The enclosing subqueries that are currently being planned again with join conditions pushed into them.
     pub replanning: Vec<crate::planner::path::parameterized_subquery::Replanning>,
-    /// Becomes [`crate::Plan::prunable_partitions`] of the finished plan.
+    /// The number of partitions that would be subject to pruning if the parameter values were known.
     pub prunable_partitions: Cell<usize>,
-    /// Becomes [`crate::Plan::has_nonempty_table`] of the finished plan.
+    /// Whether any of the statement's tables has pages at planning time. See [`crate::Plan::has_nonempty_table`].
     pub has_nonempty_table: Cell<bool>,
-    /// Becomes [`crate::Plan::checks_domains`] of the finished plan.
+    /// Whether a cast may run a domain's constraints. See [`crate::Plan::checks_domains`].
     pub checks_domains: bool,
-    /// Becomes [`crate::Plan::is_parameter_sensitive`] of the finished plan.
+    /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,
     /// For each table that has conditions with parameters, the scan paths that perform well for any parameter values.
     pub generic_safe_scans: BTreeMap<usize, Vec<std::rc::Rc<Path>>>,
@@ -145,15 +145,16 @@ impl ChildColumns {
 pub(crate) struct CteState {
     /// The definition, with its range-table entries renumbered. It is taken out when the query is planned.
     pub definition: Option<Cte>,
-    /// The data for replanning, set once a query that reads outer columns has been planned.
+    /// The data needed to plan the query again for other outer columns. It is set when a query that reads outer columns
+    /// is first planned.
     pub correlated: Option<Box<CorrelatedCte>>,
-    /// The plan.
+    /// The plan of the WITH query, once it has been planned.
     pub plan: Option<CtePlan>,
-    /// Estimated rows, once planned.
+    /// The estimated number of rows, once the query has been planned.
     pub rows: f64,
-    /// Estimated width, once planned.
+    /// The estimated row width in bytes, once the query has been planned.
     pub width: i32,
-    /// Total cost, once planned.
+    /// The estimated total cost, once the query has been planned.
     pub total_cost: f64,
     /// For a recursive query, the slot that represents the contents of its working table.
     pub work_table_slot: Option<Slot>,
@@ -161,9 +162,9 @@ pub(crate) struct CteState {
 
 /// The data needed to plan a correlated WITH query again with different outer columns.
 pub(crate) struct CorrelatedCte {
-    /// The definition as it was after renumbering.
+    /// The definition of the WITH query, as it was just after its range-table entries were renumbered.
     pub definition: Cte,
-    /// The original positions of its range-table entries, before any subquery was pulled up.
+    /// The positions that the query's range-table entries had before any subquery was pulled up.
     pub original_positions: Vec<(usize, usize)>,
     /// One entry per plan made so far: the expressions substituted for the outer columns, and the number of the
     /// resulting CTE plan.
@@ -294,7 +295,8 @@ impl<'a> Builder<'a> {
         slot
     }
 
-    /// Adds a range-table entry for values that a lower node computes, so that upper nodes can refer to them as `Var`s.
+    /// Adds a computed range-table entry. Its columns are values that a lower node computes, so that upper nodes can
+    /// refer to them as `Var`s.
     pub(crate) fn add_computed_range(&mut self, exprs: Vec<Expr>) -> usize {
         let range = self.ranges.len();
         self.ranges.push(PlanRange {
@@ -314,7 +316,8 @@ impl<'a> Builder<'a> {
         column_var(range, index as i16 + 1, self.ranges[range].columns[index])
     }
 
-    /// Returns the number of subplans compiled so far at the current level, as a mark for `name_subplans`.
+    /// Returns the number of subplans compiled so far at the current query level. It serves as the `mark` argument of
+    /// `replace_sublinks_with_subplans`.
     pub(crate) fn subplan_mark(&self) -> usize {
         self.compiled_subplans.last().map_or(0, Vec::len)
     }

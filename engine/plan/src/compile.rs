@@ -351,7 +351,8 @@ impl<'b, 'a> Compiler<'b, 'a> {
         Ok(self.copy_to_target(out, target))
     }
 
-    /// Emits one result of a CASE. In it, `CaseTest` refers to the enclosing CASE's test value, not to this one's.
+    /// Emits the steps for one THEN or ELSE result of a CASE. Inside that result, `CaseTest` refers to the test value
+    /// of the next outer CASE.
     fn case_result(&mut self, has_test: bool, result: &Expr, out: Slot) -> PgResult<()> {
         let test = if has_test { self.case_test_slots.pop() } else { None };
         let done = self.emit_expr_into(result, out);
@@ -399,7 +400,8 @@ impl<'b, 'a> Compiler<'b, 'a> {
         })
     }
 
-    /// Computes the arguments into new consecutive slots. Constants are stored in the initial frame instead.
+    /// Emits the steps that compute arguments into new consecutive slots. Constant arguments need no step, because they
+    /// are stored in the initial frame.
     fn args(&mut self, exprs: &[Expr]) -> PgResult<(Slot, u16)> {
         let first = self.builder.new_slots(exprs.len());
         for (index, expr) in exprs.iter().enumerate() {

@@ -34,7 +34,7 @@ pub struct ExplainOptions {
     pub timing: bool,
     /// Show planning and execution time.
     pub summary: bool,
-    /// The format.
+    /// The output format.
     pub format: ExplainFormat,
 }
 
@@ -43,11 +43,11 @@ pub struct ExplainOptions {
 pub enum ExplainFormat {
     /// Indented text.
     Text,
-    /// JSON.
+    /// JSON output (`FORMAT JSON`).
     Json,
-    /// XML.
+    /// XML output (`FORMAT XML`).
     Xml,
-    /// YAML.
+    /// YAML output (`FORMAT YAML`).
     Yaml,
 }
 
@@ -103,7 +103,7 @@ pub struct NodeStats {
 /// Measurements that only some kinds of nodes have. Sizes are in kibibytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum NodeDetail {
-    /// Sort: the method, and the memory or disk space that it took.
+    /// The statistics of a Sort node: its method, and the memory or disk space that it used.
     Sort {
         /// The sort method, as PostgreSQL names it.
         method: &'static str,
@@ -132,7 +132,7 @@ pub enum NodeDetail {
         /// The memory used.
         kib: u64,
     },
-    /// A hashed aggregate.
+    /// The statistics of a hashed aggregate.
     HashAggregate {
         /// The number of batches; 1 if everything fitted in memory.
         batches: u64,
@@ -154,7 +154,7 @@ pub enum NodeDetail {
     },
     /// The numbers of rows that MERGE inserted, updated, deleted and skipped.
     Merged([u64; 4]),
-    /// INSERT ... ON CONFLICT.
+    /// The row counts of INSERT ... ON CONFLICT.
     Conflicts {
         /// Rows inserted.
         inserted: u64,

@@ -3,7 +3,7 @@
 //! After this pass a `Var` identifies its column without regard to the level it appears in. `levels_up` is 0
 //! everywhere, and expressions can be moved between levels freely. (PostgreSQL's planner adjusts `varlevelsup` and
 //! range-table offsets at each such move.) Aggregates and GROUPING keep their `levels_up`, relative to the level they
-//! appear in. Subqueries, window functions and volatile aggregates get an [`Identity`], so that two of them compare
+//! appear in. Subqueries, window functions and volatile aggregates get an [`EvaluationId`], so that two of them compare
 //! equal only if they have the same value. WITH queries that are referenced once are inlined here, as by PostgreSQL's
 //! `inline_cte` (src/backend/optimizer/plan/subselect.c).
 
@@ -20,21 +20,21 @@ use redoubt_error::{PgError, PgResult};
 pub(crate) struct EnclosingLevel {
     /// The number of the level's first range-table entry.
     base: usize,
-    /// Its WITH queries.
+    /// How references to each of the level's WITH queries are replaced.
     ctes: Vec<CteUse>,
-    /// The identity shared by the level's window functions.
+    /// The `EvaluationId` that all window functions of this query level share.
     identity: EvaluationId,
-    /// The subqueries in the keys of the level's grouping sets, before and after renumbering. A subquery that repeats a
-    /// key must stay equal to it.
+    /// The subqueries in the keys of the level's grouping sets, before and after renumbering. They are recorded so that
+    /// another occurrence of the same subquery still compares equal to the key afterwards.
     key_subqueries: Vec<(SubLink, Option<SubLink>)>,
 }
 
 /// How a reference to a WITH query is replaced.
 #[derive(Clone)]
 enum CteUse {
-    /// By a copy of this query, which is not yet renumbered.
+    /// The reference is replaced by a copy of this query, which is not yet renumbered.
     Inline(Box<Query>),
-    /// By a scan of the materialized WITH query with this number.
+    /// The reference is replaced by a scan of the materialized WITH query with this number.
     Materialized(usize),
 }
 
@@ -108,8 +108,8 @@ impl Builder<'_> {
         self.flatten_own_exprs(query, outer)
     }
 
-    /// Renumbers the expressions that belong to this level, not those of its range table (which
-    /// `flatten_entry` has done).
+    /// Renumbers the range-table references in a query level's expressions. Expressions inside its range table are left
+    /// to `flatten_entry`.
     fn flatten_own_exprs(&mut self, query: &mut Query, outer: &mut Vec<EnclosingLevel>) -> PgResult<()> {
         let rtable = std::mem::take(&mut query.rtable);
         let mut failure = None;
@@ -136,7 +136,8 @@ impl Builder<'_> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Renumbers one node. Returns whether the walker should descend into its children.
+    /// Renumbers the range-table references in one expression node. Returns whether the walker should descend into its
+    /// children.
     fn flatten_node(&mut self, expr: &mut Expr, outer: &mut Vec<EnclosingLevel>) -> PgResult<bool> {
         redoubt_functions::interrupts::check_periodically()?;
         match expr {
@@ -314,7 +315,7 @@ impl Builder<'_> {
     }
 }
 
-/// See [`EnclosingLevel::key_subqueries`].
+/// Collects the subqueries in the keys of a query's grouping sets, for [`EnclosingLevel::grouping_key_subqueries`].
 fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
     let mut found = Vec::new();
     for key in query.group_by.iter().filter(|_| query.grouping_sets.is_some()) {
@@ -327,8 +328,8 @@ fn key_subqueries(query: &Query) -> Vec<(SubLink, Option<SubLink>)> {
     found
 }
 
-/// Returns the expressions that the result of a materialized WITH query depends on. These are its outer columns and, if
-/// it has any and so can run again, its volatile function calls.
+/// Returns the expressions that the result of a materialized WITH query depends on: its outer columns and its volatile
+/// function calls. A query without outer columns runs only once, so its volatile calls are not included.
 fn cte_dependencies(query: &Query) -> Vec<Expr> {
     let mut inputs = outer_columns(query);
     if !inputs.is_empty() {
@@ -374,7 +375,7 @@ pub(crate) fn any_level(query: &mut Query, test: impl Fn(&Query) -> bool) -> boo
     found
 }
 
-/// How many levels up an aggregate or GROUPING belongs.
+/// Returns how many query levels up an aggregate or GROUPING belongs, or 0 for any other expression.
 fn own_level(expr: &Expr) -> usize {
     match expr {
         Expr::Aggregate(aggregate) => aggregate.levels_up,

@@ -13,7 +13,7 @@ use redoubt_functions::{Datum, Oid};
 pub struct ForeignScan {
     /// The table, join or grouping that produces the rows.
     pub source: ForeignSource,
-    /// The OIDs of its tables.
+    /// The OIDs of the foreign tables that the scan reads.
     pub relids: Vec<Oid>,
     /// The destination slots, if the rows come from a single table. Otherwise each [`RemoteColumn`] has a slot.
     pub table: Option<ScanColumns>,
@@ -43,7 +43,7 @@ pub enum ForeignSource {
 }
 
 impl ForeignSource {
-    /// The range-table entries of all its tables. There is at least one.
+    /// Returns the range-table entries of all foreign tables in this source. There is at least one.
     pub fn tables(&self) -> Vec<usize> {
         match self {
             Self::Table(range) => vec![*range],
@@ -56,20 +56,20 @@ impl ForeignSource {
 /// A planned statement for the remote server.
 #[derive(Debug)]
 pub struct RemoteQuery {
-    /// The SQL before, between and after the values.
+    /// The pieces of SQL text before, between and after the `values`.
     pub texts: Vec<String>,
-    /// The values, which are computed locally when the scan starts.
+    /// The values to insert into the SQL text. They are computed locally when the scan starts.
     pub values: Vec<Value>,
     /// The expressions that the values were compiled from.
     pub value_exprs: Vec<Expr>,
-    /// The columns of its result.
+    /// The columns of the remote query's result.
     pub columns: Vec<RemoteColumn>,
-    /// The conditions sent to the remote server, if they read other tables. They are tested locally after a concurrent
-    /// update of such a table.
+    /// The conditions that were sent to the remote server and that read other tables. They are tested again locally
+    /// after a concurrent update of one of those tables.
     pub recheck: Option<Filter>,
     /// The slots that the values are computed from. The query is sent again when one of them changes.
     pub value_reads: SlotSet,
-    /// Whether it has LIMIT or OFFSET.
+    /// Whether the remote query has LIMIT or OFFSET.
     pub is_limited: bool,
     /// Whether the query is a simple table scan that needs no order and runs once per statement.
     pub is_plain_scan: bool,
@@ -78,23 +78,23 @@ pub struct RemoteQuery {
 /// A column of a remote query's result.
 #[derive(Clone, Copy, Debug)]
 pub struct RemoteColumn {
-    /// The range-table entry that has its type and name.
+    /// The range-table entry that defines the column's type and name.
     pub range: usize,
-    /// Its position in that entry, from 0.
+    /// The column's position in its range-table entry, counted from 0.
     pub index: usize,
     /// The destination slot, unless [`ForeignScan::table`] gives it.
     pub slot: Option<Slot>,
 }
 
-/// A statement that is ready to be sent.
+/// A statement for a remote server, with its values computed, ready to be sent.
 pub struct RemoteStatement<'a> {
-    /// The SQL before, between and after the values.
+    /// The pieces of SQL text before, between and after the `values`.
     pub texts: &'a [String],
     /// The values with their types. The wrapper writes them as quoted literals.
     pub values: Vec<(Datum, Oid)>,
-    /// Whether its rows are fetched in batches.
+    /// Whether the statement's rows are fetched in batches, through a cursor.
     pub uses_cursor: bool,
-    /// See [`RemoteQuery::is_plain_scan`].
+    /// Whether the statement is a simple table scan that needs no order and runs once per local statement.
     pub is_plain_scan: bool,
 }
 

@@ -50,7 +50,8 @@ pub struct Parallelism {
 
 #[derive(Debug)]
 pub(crate) enum HintKind {
-    /// A scan hint. With `is_forced` it enables its methods; otherwise it only rules methods out.
+    /// A hint for the scan method of a table. With `forces_methods`, it enables the listed methods. Otherwise it only
+    /// rules methods out.
     Scan {
         table: String,
         methods: Methods,
@@ -70,8 +71,8 @@ pub(crate) enum HintKind {
         tables: Vec<String>,
         is_allowed: bool,
     },
-    /// A join order. Each join is listed after the joins that it depends on. With `is_directed`, the first side of each
-    /// is its outer side.
+    /// A `Leading` hint, which requests a join order. Each join is listed after the joins that it depends on. With
+    /// `fixes_outer_side`, the first side of each join must be its outer side.
     Leading {
         tables: Vec<String>,
         joins: Vec<LeadingJoin>,

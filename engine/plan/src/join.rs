@@ -9,17 +9,18 @@ use redoubt_functions::{Oid, ScalarFn};
 /// Kinds of join that nodes perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JoinType {
-    /// Matching pairs.
+    /// An inner join, which returns the matching pairs of rows.
     Inner,
-    /// Matching pairs, plus unmatched outer rows extended with NULLs.
+    /// A left join, which returns the matching pairs, plus unmatched outer rows extended with NULLs.
     Left,
-    /// Matching pairs, plus unmatched inner rows extended with NULLs. Only for hash and merge joins.
+    /// A right join, which returns the matching pairs, plus unmatched inner rows extended with NULLs. Only hash and
+    /// merge joins support it.
     Right,
-    /// Matching pairs, plus the unmatched rows of both sides.
+    /// A full join, which returns the matching pairs, plus the unmatched rows of both sides.
     Full,
-    /// Each outer row that has a match, returned once.
+    /// A semi join, which returns each outer row that has a match once.
     Semi,
-    /// Outer rows without match.
+    /// An anti join, which returns the outer rows that have no match.
     Anti,
 }
 
@@ -41,7 +42,7 @@ pub struct NestedLoop {
     pub join: JoinType,
     /// The join condition. The node's filter, in contrast, is tested after null extension.
     pub condition: Option<Filter>,
-    /// At most one inner row can match: the search stops at the first.
+    /// Whether the search stops at the first matching inner row, because at most one can match.
     pub single_match: bool,
     /// Outer slots that the inner input reads.
     pub params: SlotSet,
@@ -79,7 +80,7 @@ pub struct HashJoin {
     pub exprs: Vec<Expr>,
     /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
-    /// At most one inner row can match.
+    /// Whether the search stops at the first matching inner row, because at most one can match.
     pub single_match: bool,
 }
 
@@ -97,7 +98,7 @@ pub struct MergeKey {
     /// The functions for `outer < inner` and `outer = inner`. `None` if the sides have the same type or are both
     /// integers.
     pub operators: Option<[(ScalarFn, SiteId); 2]>,
-    /// Both inputs are descending.
+    /// Whether both inputs are sorted in descending order.
     pub descending: bool,
     /// Whether both inputs sort NULLs first.
     pub nulls_first: bool,
@@ -118,6 +119,6 @@ pub struct MergeJoin {
     pub exprs: Vec<Expr>,
     /// The remaining join condition that a pair must satisfy.
     pub condition: Option<Filter>,
-    /// At most one inner row can match.
+    /// Whether the search stops at the first matching inner row, because at most one can match.
     pub single_match: bool,
 }

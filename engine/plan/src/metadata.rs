@@ -23,7 +23,7 @@ pub use column_stats::ColumnStats;
 pub use expressions::{column_type, operator_call};
 pub use settings::{ConstraintExclusion, PlannerSettings, Rewrite, Rewrites};
 
-/// How big a relation is.
+/// The size of a relation, now and at its last VACUUM or ANALYZE.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RelationSize {
     /// The current number of pages.
@@ -51,7 +51,7 @@ pub struct IndexColumn {
     pub family: Oid,
     /// The operator class's declared input type.
     pub class_type: Oid,
-    /// Collation.
+    /// The collation of the index column.
     pub collation: Oid,
     /// The collator that orders the column's strings, or `None` for code point order.
     pub collator: Option<&'static redoubt_functions::collation::Collator>,
@@ -96,9 +96,9 @@ pub enum IndexForm {
 /// true.
 #[derive(Clone, Debug)]
 pub struct ExclusionOperator {
-    /// Its strategy number in the column's operator family, if the index can search by it.
+    /// The operator's strategy number in the column's operator family, if the index can search by it.
     pub strategy: Option<i16>,
-    /// Its function.
+    /// The function that implements the operator.
     pub function: SupportFunction,
     /// The type of the values that it compares.
     pub type_oid: Oid,
@@ -123,12 +123,12 @@ pub struct IndexInfo {
     pub unique: bool,
     /// The storage parameter `deduplicate_items`.
     pub deduplicates: bool,
-    /// NULLS NOT DISTINCT.
+    /// Whether the unique index treats NULLs as equal (NULLS NOT DISTINCT).
     pub nulls_not_distinct: bool,
     /// An exclusion constraint's operators, one for each key column; none for other indexes.
     pub exclusion: Vec<ExclusionOperator>,
     /// For a WITHOUT OVERLAPS key, the names of the period column and its table. Such a key is enforced through
-    /// `exclusion`, not `unique`.
+    /// `exclusion_operators`, not `unique`.
     pub period: Option<(Arc<str>, Arc<str>)>,
     /// Whether the index backs a PRIMARY KEY.
     pub primary: bool,
@@ -138,8 +138,8 @@ pub struct IndexInfo {
     pub valid: bool,
     /// Whether writes must maintain the index (`indisready`).
     pub ready: bool,
-    /// Whether updates of the indexed columns must not be heap-only (`indislive`). This applies even before the index
-    /// is maintained.
+    /// Whether the index is live (`indislive`). An update of a live index's columns must not be heap-only, even before
+    /// the index is maintained.
     pub live: bool,
     /// The predicate of a partial index (`Var`s name range-table entry 0).
     pub predicate: Option<Expr>,
@@ -147,12 +147,13 @@ pub struct IndexInfo {
     pub pages: u32,
     /// The number of entries, or -1 if unknown.
     pub tuples: f64,
-    /// Levels above the leaves, if known.
+    /// The number of levels above the leaf pages, if known.
     pub height: u32,
 }
 
 impl IndexInfo {
-    /// Whether a setting or DDL can change the index entries that a row should have.
+    /// Whether an index expression or the predicate has a cast whose result a setting or DDL can change. The entries
+    /// that a row should have may then change as well.
     ///
     /// # Errors
     /// Fails if the catalogs cannot be read.
@@ -214,7 +215,8 @@ pub struct PartitionInfo {
     pub key: PartitionKey,
     /// Its partitions.
     pub partitions: Vec<MemberTable>,
-    /// The partitions' bounds. It identifies partitions by their index in `partitions`.
+    /// The partition bounds, organized for looking up a row's partition. Partitions are identified by their index in
+    /// `partitions`.
     pub lookup: PartitionLookup,
 }
 
@@ -230,9 +232,9 @@ pub struct TableConstraint {
 /// The parts of a `pg_proc` row that the planner needs.
 #[derive(Clone, Debug)]
 pub struct ProcInfo {
-    /// Name.
+    /// The function's name.
     pub name: Arc<str>,
-    /// C symbol of a built-in.
+    /// The function's `prosrc`, which is the C symbol for a built-in function.
     pub source: Arc<str>,
     /// `pg_language` name: `internal`, `c`, `sql`, `plpgsql`.
     pub language: Arc<str>,
@@ -259,7 +261,7 @@ impl ProcInfo {
         symbol.split_once(':').map_or(symbol, |(_, name)| name)
     }
 
-    /// The C symbol to call it by: its own, or that of its language's call handler.
+    /// Returns the C symbol through which the function is called: its own, or that of its language's call handler.
     pub fn symbol(&self) -> &str {
         match &*self.language {
             "internal" | "c" => &self.source,
@@ -290,13 +292,13 @@ pub struct OperatorInfo {
     pub right_type: Oid,
     /// Implementing function.
     pub proc_oid: Oid,
-    /// `a op b` = `b commutator a`; 0 if none.
+    /// The OID of the commutator, for which `a op b` equals `b commutator a`, or 0 if there is none.
     pub commutator: Oid,
-    /// `not (a op b)` = `a negator b`; 0 if none.
+    /// The OID of the negator, for which `NOT (a op b)` equals `a negator b`, or 0 if there is none.
     pub negator: Oid,
-    /// May be used to hash-join.
+    /// Whether a hash join can use the operator.
     pub can_hash: bool,
-    /// May be used to merge-join.
+    /// Whether a merge join can use the operator.
     pub can_merge: bool,
     /// Name of the restriction estimator (`eqsel`), if any.
     pub restrict_estimator: Option<Arc<str>>,
@@ -307,7 +309,7 @@ pub struct OperatorInfo {
 /// An operator's membership in a B-tree operator family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BtreeMember {
-    /// The family.
+    /// The OID of the operator family.
     pub family: Oid,
     /// The strategy number: 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
     pub strategy: u8,
@@ -317,7 +319,7 @@ pub struct BtreeMember {
     pub right_type: Oid,
 }
 
-/// `pg_aggregate` with the functions it names resolved.
+/// A `pg_aggregate` row, with the functions that it refers to already looked up.
 #[derive(Clone, Debug)]
 pub struct AggregateInfo {
     /// `prosrc` of the transition function.
@@ -338,9 +340,9 @@ pub struct AggregateInfo {
     pub final_extra: bool,
     /// `agginitval`, in the transition type's text form.
     pub initial: Option<Arc<str>>,
-    /// `aggkind`: 'n'ormal, 'o'rdered-set, 'h'ypothetical-set.
+    /// The aggregate's `aggkind`: `n` for normal, `o` for ordered-set, `h` for hypothetical-set.
     pub kind: char,
-    /// The sort operator that makes it a MIN or MAX; 0 if none.
+    /// For an aggregate that works like MIN or MAX, its sort operator (`aggsortop`). Otherwise 0.
     pub sort_operator: Oid,
     /// The moving-aggregate implementation, if there is one.
     pub moving: Option<Box<MovingAggregateInfo>>,
@@ -362,15 +364,15 @@ pub struct MovingAggregateInfo {
 pub struct TableWriteInfo {
     /// `pg_class.oid` of the table.
     pub relid: Oid,
-    /// The descriptor.
+    /// The table's tuple descriptor.
     pub desc: TupleDesc,
     /// Its indexes, in `pg_index` order of creation.
     pub indexes: Vec<Arc<IndexInfo>>,
     /// The CHECK constraints with their names, in the order in which they are checked. They refer to range-table
     /// entry 0.
     pub checks: Vec<(Arc<str>, Expr)>,
-    /// The old and new type of a field that [`redoubt_analyze::find_retyped_field`] found in the checks. Only set if
-    /// `redoubt.strict` rejects such checks.
+    /// The old and the new type of a field whose type has changed, if [`redoubt_analyze::find_retyped_field`] found one
+    /// in the CHECK constraints. It is set only if `redoubt.strict` rejects such constraints.
     pub retyped_field: Option<[Oid; 2]>,
     /// For a partition, its partition constraint, which refers to range-table entry 0.
     pub partition_constraint: Vec<Expr>,
@@ -380,7 +382,7 @@ pub struct TableWriteInfo {
     pub mutable_generated: Vec<(i16, Vec<i16>)>,
     /// Foreign keys of this table.
     pub foreign_keys: Vec<Arc<ForeignKey>>,
-    /// Foreign keys of other tables (or this one) that refer to it.
+    /// The foreign keys that refer to this table, including self-referencing ones.
     pub referenced_by: Vec<Arc<ForeignKey>>,
     /// The triggers that fire, in the order of their names.
     pub triggers: Vec<Arc<PgTrigger>>,
@@ -395,11 +397,11 @@ pub enum ForeignAction {
     NoAction,
     /// RESTRICT: checked at once.
     Restrict,
-    /// CASCADE.
+    /// CASCADE: the referencing rows are deleted or updated as well.
     Cascade,
-    /// SET NULL.
+    /// SET NULL: the referencing columns are set to NULL.
     SetNull,
-    /// SET DEFAULT.
+    /// SET DEFAULT: the referencing columns are set to their defaults.
     SetDefault,
 }
 
@@ -408,7 +410,7 @@ pub enum ForeignAction {
 pub struct ForeignKey {
     /// `pg_constraint.oid`.
     pub oid: Oid,
-    /// Name.
+    /// The constraint's name.
     pub name: Arc<str>,
     /// The referencing table.
     pub table: Oid,
@@ -443,15 +445,16 @@ pub struct ForeignKey {
     /// The SQL condition that finds the referenced row from values of the referencing columns. `None` if they can be
     /// looked up directly in `index`.
     pub referenced_condition: Option<String>,
-    /// Like `referenced_condition`, but for values of the referenced columns.
+    /// The SQL condition that finds the referenced row from values of the referenced columns. `referenced_condition`
+    /// does the same from values of the referencing columns.
     pub same_key_condition: Option<String>,
-    /// ON DELETE.
+    /// The action of ON DELETE.
     pub on_delete: ForeignAction,
-    /// ON UPDATE.
+    /// The action of ON UPDATE.
     pub on_update: ForeignAction,
     /// Columns that ON DELETE SET NULL/DEFAULT sets; empty for all.
     pub delete_set_columns: Vec<i16>,
-    /// MATCH FULL, as opposed to SIMPLE.
+    /// Whether the key is MATCH FULL instead of MATCH SIMPLE.
     pub match_full: bool,
     /// Whether the last column is a PERIOD, for which the conditions test only for overlap.
     pub has_period: bool,
@@ -506,7 +509,8 @@ pub trait PlanCatalog {
 
     /// Looks up a function.
     fn proc(&self, oid: Oid) -> PgResult<Option<Arc<ProcInfo>>>;
-    /// The implementation of an internal function, session functions included, by C symbol.
+    /// Returns the implementation of an internal function by its C symbol, including the functions that the session
+    /// layer implements.
     fn function(&self, source: &str) -> Option<ScalarFn>;
     /// The implementation of an internal set-returning function, by C symbol.
     fn set_function(&self, source: &str) -> Option<SrfFn> {
@@ -554,7 +558,8 @@ pub trait PlanCatalog {
         let _ = (family, type_oid, offset);
         Ok(None)
     }
-    /// Whether values of a type can be hashed, its elements' or columns' included.
+    /// Whether values of a type can be hashed. The elements of an array and the columns of a composite must be hashable
+    /// as well.
     fn is_hashable(&self, type_oid: Oid) -> PgResult<bool> {
         let _ = type_oid;
         Ok(true)
@@ -587,11 +592,11 @@ pub trait PlanCatalog {
 
 /// The inputs of one planner run, other than the query.
 pub struct PlannerContext<'a> {
-    /// Catalog.
+    /// The planner's access to the catalog.
     pub catalog: &'a dyn PlanCatalog,
-    /// Session, for evaluating constant calls.
+    /// The session, for evaluating calls with constant arguments.
     pub env: &'a dyn Env,
-    /// Settings.
+    /// The session's planner settings.
     pub settings: &'a PlannerSettings,
     /// The values of `$n` for a custom plan, or `None` for a generic plan.
     pub params: Option<&'a [Datum]>,

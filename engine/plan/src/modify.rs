@@ -9,44 +9,45 @@ use redoubt_analyze::query::{CommandType, LockStrength, LockWait, MatchKind, Mer
 use redoubt_functions::{Oid, ScalarFn};
 use std::sync::Arc;
 
-/// INSERT, UPDATE or DELETE.
+/// The plan node that performs INSERT, UPDATE, DELETE or MERGE.
 #[derive(Debug)]
 pub struct ModifyTable {
-    /// The rows to insert, or the target rows to change.
+    /// The input node, which returns the rows to insert or the target rows to change.
     pub child: NodeId,
     /// The kind of modification.
     pub operation: CommandType,
     /// The target table.
     pub relid: Oid,
-    /// Its range-table entry.
+    /// The target table's range-table entry.
     pub range: usize,
-    /// UPDATE, DELETE: the target row's ctid.
+    /// For UPDATE and DELETE, the slot with the target row's ctid.
     pub ctid: Option<Slot>,
-    /// The new row, one slot per attribute. INSERT: the child writes it.
+    /// The new row, with one slot per attribute. For INSERT, the child node writes these slots.
     pub new_row: RowSlots,
-    /// UPDATE, DELETE, ON CONFLICT: the existing row, one slot per attribute.
+    /// For UPDATE, DELETE and ON CONFLICT, the existing row, with one slot per attribute.
     pub old_row: Option<RowSlots>,
-    /// UPDATE: attributes assigned and where the child puts their values.
+    /// For UPDATE, the assigned attributes, each with the slot in which the child node stores its value.
     pub assigned: Vec<(i16, Slot)>,
     /// The constraints, indexes and triggers of the target table.
     pub write_info: Arc<TableWriteInfo>,
-    /// For a member of an inheritance tree, the information of the table that the statement names. That table's
-    /// statement triggers fire.
+    /// For a member of an inheritance tree, the `TableWriteInfo` of the table that the statement names. The statement
+    /// triggers that fire are those of the named table.
     pub root_write_info: Option<Arc<TableWriteInfo>>,
     /// Computes stored generated columns in the new row.
     pub generated: Program,
     /// The values of virtual columns that are NOT NULL, by attribute number.
     pub not_null_virtuals: Vec<(i16, Value)>,
-    /// COPY FROM ... WHERE over the new row: rows that do not satisfy it are left out.
+    /// The WHERE condition of COPY FROM, evaluated on the new row. Rows that do not satisfy it are skipped.
     pub condition: Option<Value>,
-    /// For COPY FROM, whether a default or the condition may read the rows inserted earlier.
+    /// For COPY FROM, whether a column default or the WHERE condition may read the rows that were inserted earlier.
     pub reads_earlier_rows: bool,
     /// Tests the partition constraint on the new row. Set for a partition that is modified directly or whose rows may
     /// have to move.
     pub partition_check: Option<Value>,
-    /// CHECK constraints over the new row: a result of false fails.
+    /// The CHECK constraints with their names, compiled over the new row. The row is rejected if one returns false.
     pub checks: Vec<(Arc<str>, Value)>,
-    /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. Only true passes.
+    /// The WITH CHECK OPTION conditions of views, tested after the new row is stored. The row is rejected unless each
+    /// returns true.
     pub view_checks: Vec<(Arc<str>, Value)>,
     /// The row security checks, which are tested before any constraint.
     pub policy_checks: Vec<PolicyCheck<Value>>,
@@ -57,12 +58,12 @@ pub struct ModifyTable {
     /// For each attribute, whether a foreign key could reference it, because it is in a unique index that is neither
     /// partial nor on expressions.
     pub referenceable: Vec<bool>,
-    /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it, so that a
-    /// TOASTed value need not be fetched. May be empty.
+    /// For each attribute of an UPDATE, whether no expression or index reads it and nothing writes it. A TOASTed value
+    /// of such an attribute need not be fetched. The list may be empty.
     pub unread: Vec<bool>,
-    /// ON CONFLICT.
+    /// The ON CONFLICT clause, if there is one.
     pub conflict: Option<Conflict>,
-    /// MERGE: its WHEN clauses.
+    /// The WHEN clauses of MERGE.
     pub merge: Vec<MergeWhen>,
     /// For MERGE with NOT MATCHED BY SOURCE, tests whether the input row includes a source row.
     pub has_source: Option<Value>,
@@ -72,7 +73,7 @@ pub struct ModifyTable {
     pub returning: bool,
     /// System columns of the changed row that RETURNING reads.
     pub returning_system: Vec<(i16, Slot)>,
-    /// Counts rows for the command tag (false inside a WITH query).
+    /// Whether the modified rows are counted for the command tag. False inside a WITH query.
     pub sets_tag: bool,
     /// How a row is rechecked after a concurrent update. Empty for the members of an inheritance tree, which use their
     /// parent node's.
@@ -104,7 +105,7 @@ impl ModifyTable {
 pub struct ReturnedSlots {
     /// The slots of OLD, by the attribute numbers of the node's own table.
     pub old: Vec<(i16, Slot)>,
-    /// The copies that fill NEW, as (slot of the modified row, slot of NEW).
+    /// The slot copies that fill RETURNING's NEW, as (slot of the modified row, slot of NEW).
     pub new: Vec<(Slot, Slot)>,
     /// The slot for the result of `merge_action()`.
     pub action: Option<Slot>,
@@ -113,7 +114,7 @@ pub struct ReturnedSlots {
 /// Tuple routing: directs the new rows of a partitioned table to their partitions.
 #[derive(Debug)]
 pub struct Routing {
-    /// Finds the partition.
+    /// The router that finds a row's partition.
     pub router: Router,
     /// The leaf partitions.
     pub leaves: Vec<RoutedTable>,
@@ -124,24 +125,24 @@ pub struct Routing {
 pub struct RoutedTable {
     /// An INSERT into the partition.
     pub node: ModifyTable,
-    /// Copies the row's columns, as (partitioned table's slot, partition's slot).
+    /// The slot copies that pass a row to the partition, as (partitioned table's slot, partition's slot).
     pub input_slots: Vec<(Slot, Slot)>,
-    /// Copies the columns back to the partitioned table's slots, for RETURNING.
+    /// The slot copies that return the row's columns to the partitioned table's slots, for RETURNING.
     pub returned: Vec<(Slot, Slot)>,
 }
 
 /// Finds the partition of a row of one partitioned table.
 #[derive(Debug)]
 pub struct Router {
-    /// The table.
+    /// The OID of the partitioned table.
     pub relid: Oid,
     /// The table's name.
     pub name: Arc<str>,
-    /// Computes the key.
+    /// The program that computes a row's partition key.
     pub program: Program,
     /// The key's columns.
     pub keys: Vec<RouterKey>,
-    /// The bounds.
+    /// The partition bounds, organized for looking up a row's partition.
     pub lookup: PartitionLookup,
     /// The partitions, in the numbering of `lookup`.
     pub targets: Vec<RouterTarget>,
@@ -180,12 +181,13 @@ pub struct TargetTree {
     pub tables: Vec<TreeTarget>,
 }
 
-/// One table of a [`TargetTree`].
+/// One member table of an inheritance tree that an UPDATE or DELETE changes.
 #[derive(Debug)]
 pub struct TreeTarget {
-    /// The same node as for a standalone table, except that its `child` is that of the whole tree.
+    /// The ModifyTable node for this table. It is the same as for a standalone table, except that its `child` returns
+    /// the rows of the whole tree.
     pub node: ModifyTable,
-    /// Copies the row's columns for RETURNING, as (member table's slot, parent's slot).
+    /// The slot copies that pass the row's columns to RETURNING, as (member table's slot, parent's slot).
     pub returned: Vec<(Slot, Slot)>,
 }
 
@@ -203,11 +205,12 @@ pub struct TreeMembers {
 pub struct MergeWhen {
     /// The rows that the clause applies to: matched or not matched.
     pub kind: MatchKind,
-    /// Its condition.
+    /// The clause's AND condition, if it has one.
     pub condition: Option<Value>,
     /// The action to perform.
     pub command: MergeCommand,
-    /// Computes the values of the written attributes. For UPDATE they go to the slots in [`ModifyTable::assigned`].
+    /// The program that computes the values of the written attributes. For UPDATE they go to the slots in
+    /// [`ModifyTable::assigned_columns`].
     pub set: Program,
     /// For INSERT, the assigned attributes and the slots of their values.
     pub assigned: Vec<(i16, Slot)>,
@@ -216,29 +219,30 @@ pub struct MergeWhen {
 /// Describes how one index of the target table is maintained.
 #[derive(Debug)]
 pub struct IndexMaintenance {
-    /// The index.
+    /// The index to maintain.
     pub index: Arc<IndexInfo>,
     /// Computes expression columns over the new row.
     pub program: Program,
-    /// Column values over the new row.
+    /// The slots that hold the values of the index columns for the new row.
     pub columns: Vec<Slot>,
     /// A partial index's predicate over the new row.
     pub predicate: Option<Value>,
 }
 
-/// ON CONFLICT.
+/// The compiled ON CONFLICT clause of an INSERT.
 #[derive(Debug)]
 pub struct Conflict {
-    /// Arbitrating indexes as positions in `ModifyTable::indexes`; empty for any unique index.
+    /// The arbiter indexes, as positions in `ModifyTable::indexes`. If the list is empty, every unique index is an
+    /// arbiter.
     pub arbiters: Vec<usize>,
-    /// DO UPDATE.
+    /// The DO UPDATE action, or `None` for DO NOTHING.
     pub update: Option<ConflictUpdate>,
 }
 
-/// ON CONFLICT DO UPDATE.
+/// The compiled DO UPDATE action of ON CONFLICT.
 #[derive(Debug)]
 pub struct ConflictUpdate {
-    /// `excluded.*`, one slot per attribute.
+    /// The `excluded` row, with one slot per attribute.
     pub excluded: RowSlots,
     /// The existing row's system columns that the clauses read.
     pub system: Vec<(i16, Slot)>,
@@ -258,41 +262,43 @@ pub struct Recheck {
     pub marks: Vec<SourceMark>,
     /// The slots that the input writes.
     pub written: SlotSet,
-    /// `redoubt.recheck_all_rows`.
+    /// Whether every row is rechecked even without a concurrent update (`redoubt.recheck_all_rows`).
     pub is_forced: bool,
 }
 
 /// A row mark, which identifies the current row of a FROM item so that it can be fetched again.
 #[derive(Debug)]
 pub struct SourceMark {
-    /// The item's range-table entry.
+    /// The FROM item's range-table entry.
     pub range: usize,
     /// The slot with the OID of the row's table, which is 0 if the item is not a table.
     pub table: Slot,
-    /// The row.
+    /// The identity of the marked row: its ctid or its column values.
     pub row: MarkedRow,
-    /// Whether the item is a UNION ALL, which is searched for another row if the marked one no longer joins.
+    /// Whether a recheck may search the FROM item for another row if the marked one no longer joins. This is the case
+    /// for a UNION ALL.
     pub is_searchable: bool,
 }
 
-/// The identity of a marked row. If an outer join has null-extended the item, the ctid or the mark's table is NULL.
+/// The identity of the row that a row mark refers to. If an outer join has null-extended the FROM item, the ctid or the
+/// mark's table OID is NULL.
 #[derive(Debug)]
 pub enum MarkedRow {
-    /// Its ctid.
+    /// The slot with the row's ctid.
     Ctid(Slot),
-    /// The row's column values, if it cannot be fetched again.
+    /// The slots with the row's column values, for a row that cannot be fetched again.
     Values(Vec<Slot>),
 }
 
 impl Recheck {
-    /// The range-table entry that a node scans, if its rows are marked.
+    /// Returns the range-table entry that a node scans, if that entry has a row mark.
     pub fn marked_range(&self, plan: &Plan, id: NodeId) -> Option<usize> {
         let range = plan.nodes[id.index()].kind.scanned_range()?;
         let item = plan.ranges[range].parent.unwrap_or(range);
         self.marks.iter().any(|mark| mark.range == item).then_some(range)
     }
 
-    /// The node at or below `id` that scans a marked range-table entry.
+    /// Returns the node at or below `id` that scans `range`, a range-table entry with a row mark.
     pub fn scan_of(&self, plan: &Plan, id: NodeId, range: usize) -> Option<NodeId> {
         if self.marked_range(plan, id) == Some(range) {
             return Some(id);
@@ -301,7 +307,7 @@ impl Recheck {
         children.into_iter().find_map(|child| self.scan_of(plan, child, range))
     }
 
-    /// The slots that the marks read.
+    /// Returns the slots that the row marks read.
     pub(crate) fn slots(&self) -> impl Iterator<Item = Slot> + '_ {
         self.marks.iter().flat_map(|mark| {
             let row = match &mark.row {
@@ -335,22 +341,22 @@ impl NodeKind {
 /// The node for FOR UPDATE and the other row-locking clauses.
 #[derive(Debug)]
 pub struct LockRows {
-    /// Input.
+    /// The input node.
     pub child: NodeId,
-    /// Which rows to lock.
+    /// The relations whose rows are locked.
     pub locks: Vec<RowLock>,
     /// How a row is checked again after a concurrent update.
     pub recheck: Recheck,
 }
 
-/// One relation's rows to lock.
+/// Describes how the rows of one relation are locked.
 #[derive(Debug)]
 pub struct RowLock {
-    /// The range-table entry.
+    /// The range-table entry of the locked relation.
     pub range: usize,
-    /// The table.
+    /// The OID of the table whose rows are locked.
     pub relid: Oid,
-    /// The row's ctid; NULL if null-extended.
+    /// The slot with the row's ctid. It is NULL if an outer join has null-extended the relation.
     pub ctid: Slot,
     /// The lock strength.
     pub strength: LockStrength,

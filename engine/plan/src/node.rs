@@ -49,9 +49,9 @@ pub struct Plan {
     pub frame: Vec<Datum>,
     /// The slots that take the values of `$1`, `$2`, ...; `None` for one that is not used.
     pub params: Vec<Option<Slot>>,
-    /// Call sites by [`SiteId`].
+    /// The call sites of all function calls, indexed by [`SiteId`].
     pub call_sites: Vec<CallSite>,
-    /// Subqueries in expressions.
+    /// The plans of the subqueries in expressions.
     pub subplans: Vec<SubPlan>,
     /// The materialized WITH queries. An entry is `None` if nothing reads it.
     pub ctes: Vec<Option<CtePlan>>,
@@ -63,7 +63,7 @@ pub struct Plan {
     pub columns: Vec<OutputColumn>,
     /// The first of the consecutive slots that hold the visible columns.
     pub first_column: Slot,
-    /// Number of array caches that executions must keep.
+    /// The number of array caches that each execution allocates, for hashing the arrays of `= ANY` and `<> ALL`.
     pub array_caches: u32,
     /// Privileges to check before execution.
     pub permissions: Vec<Permission>,
@@ -75,12 +75,13 @@ pub struct Plan {
     pub prunable_partitions: usize,
     /// Whether the planner might find a much better plan if it knew the parameter values.
     pub is_parameter_sensitive: bool,
-    /// Whether any of the plan's tables had pages at planning time. The estimates assume ten pages for a new table even
-    /// while it is empty.
+    /// Whether any of the plan's tables had pages at planning time. The estimates do not show this, because they assume
+    /// ten pages for a new table even while it is empty.
     pub has_nonempty_table: bool,
     /// Whether a cast may run a domain's constraints, whose calls are not among the plan's call sites.
     pub checks_domains: bool,
-    /// Whether the plan's calls may change data or observe changes. Computed by the first PL/pgSQL loop over the plan.
+    /// Whether the functions that the plan calls may change data or see changes. It is computed when a PL/pgSQL loop
+    /// first iterates over the plan's rows.
     pub has_effects: std::sync::OnceLock<bool>,
     /// Whether row security policies apply to any of the plan's tables.
     pub has_policies: bool,
@@ -118,11 +119,12 @@ impl Plan {
 /// A visible column of the result.
 #[derive(Clone, Debug)]
 pub struct OutputColumn {
-    /// Name.
+    /// The column's name.
     pub name: Arc<str>,
-    /// Type.
+    /// The column's type.
     pub ty: ColumnType,
-    /// The table and attribute that the column comes from unchanged, or zeros.
+    /// The OID of the table and the attribute number that the column comes from unchanged, or zeros for a computed
+    /// column.
     pub origin: (Oid, i16),
 }
 
@@ -131,9 +133,9 @@ pub struct OutputColumn {
 pub struct Permission {
     /// The range-table entry that needs the privileges.
     pub range: usize,
-    /// The relation.
+    /// The OID of the relation.
     pub relid: Oid,
-    /// Its kind, for the message.
+    /// The relation's `relkind`, for the error message.
     pub relkind: char,
     /// The role whose privileges are checked, or 0 for the current user.
     pub check_as_user: Oid,
@@ -143,11 +145,12 @@ pub struct Permission {
     pub selected: Vec<i16>,
     /// Columns that must be writable.
     pub modified: Vec<i16>,
-    /// The columns that the statement updates, if `modified` lists the columns that it inserts.
+    /// The columns that the statement updates, if it also inserts. `modified_columns` then lists only the inserted
+    /// columns.
     pub also_updated: Vec<i16>,
 }
 
-/// One node.
+/// One node of a plan.
 #[derive(Debug)]
 pub struct PlanNode {
     /// The kind of node, with its specific data.
@@ -159,7 +162,7 @@ pub struct PlanNode {
     pub deferred_fetches: Vec<Slot>,
     /// The projection, which is computed for every returned row.
     pub project: Program,
-    /// The subqueries that its own expressions call.
+    /// The subplans that this node's expressions call.
     pub subplans: Vec<crate::subplan::SubPlanId>,
     /// The subplans and WITH queries that a nested loop resets for each outer row, and a recursive union for each
     /// iteration.
@@ -171,20 +174,20 @@ pub struct PlanNode {
     pub external: SlotSet,
     /// The planner's estimate.
     pub estimate: Estimate,
-    /// The projections that `project` was compiled from, in order. Used by EXPLAIN.
+    /// The projections that `projection_program` was compiled from, in order. Used by EXPLAIN.
     pub output: Vec<Projection>,
 }
 
 /// The planner's estimate for a node, in PostgreSQL's cost units.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Estimate {
-    /// Cost before the first row.
+    /// The estimated cost before the first row is returned.
     pub startup: f64,
-    /// Cost of all rows.
+    /// The estimated cost of returning all rows.
     pub total: f64,
-    /// Rows.
+    /// The estimated number of rows.
     pub rows: f64,
-    /// Bytes per row.
+    /// The estimated average row width in bytes.
     pub width: i32,
 }
 
@@ -209,7 +212,7 @@ pub struct KeyEquality {
 }
 
 impl KeyEquality {
-    /// Returns the comparison to use if there is no `function`.
+    /// Returns the built-in comparison for the keys, which is used if `function` is `None`.
     pub fn order(&self) -> ValueOrder {
         ValueOrder { type_oid: self.type_oid, collator: self.collator }
     }
@@ -232,7 +235,7 @@ pub struct SortKey {
     pub less: Option<(ScalarFn, SiteId)>,
     /// The collator for strings, or `None` for code point order.
     pub collator: Option<&'static Collator>,
-    /// The key, for EXPLAIN.
+    /// The key's expression, for EXPLAIN.
     pub expr: Expr,
     /// The ordering operator, for EXPLAIN's USING.
     pub operator: Oid,
@@ -245,7 +248,7 @@ pub struct GroupKey {
     pub slot: Slot,
     /// How key values are compared.
     pub equality: KeyEquality,
-    /// The key, for EXPLAIN.
+    /// The key's expression, for EXPLAIN.
     pub expr: Expr,
 }
 
@@ -254,9 +257,9 @@ pub struct GroupKey {
 pub enum NodeKind {
     /// Returns one row, or its child's rows, if a condition that is evaluated once is true.
     Result {
-        /// Input.
+        /// The input node, if there is one.
         child: Option<NodeId>,
-        /// The one-time filter.
+        /// The condition that is evaluated only once, if there is one.
         one_time_filter: Option<Filter>,
     },
     /// Expands set-returning functions in the target list.
@@ -280,16 +283,16 @@ pub enum NodeKind {
     /// A subquery in FROM that was not pulled up. The node only labels the subquery, and its columns are the subquery's
     /// own slots.
     SubqueryScan {
-        /// The subquery.
+        /// The top node of the subquery's plan.
         child: NodeId,
         /// Its range-table entry.
         range: usize,
     },
-    /// Functions in FROM.
+    /// Scans the results of functions in FROM.
     FunctionScan(FunctionScan),
     /// Reads a trigger's transition table.
     TuplestoreScan(TuplestoreScan),
-    /// VALUES lists.
+    /// Scans the rows of a VALUES list.
     ValuesScan(ValuesScan),
     /// Reads a materialized WITH query.
     CteScan(CteScan),
@@ -301,29 +304,29 @@ pub enum NodeKind {
     MergeJoin(MergeJoin),
     /// Probes a hash table of the inner input.
     HashJoin(HashJoin),
-    /// The hash table's input, as EXPLAIN shows it.
+    /// The Hash node that EXPLAIN shows between a hash join and its inner input.
     Hash(NodeId),
     /// Buffers its input's rows so that they can be read again.
     Material(NodeId),
     /// Caches its input's rows by the outer values that they depend on.
     Memoize {
-        /// Input.
+        /// The input node, whose rows are cached.
         child: NodeId,
-        /// The outer values.
+        /// The cache keys, which are the outer values that the input depends on.
         keys: Vec<GroupKey>,
         /// Whether the join reads only the first row, so that one row completes a cache entry.
         first_row_only: bool,
     },
     /// Sorts its input.
     Sort {
-        /// Input.
+        /// The input node.
         child: NodeId,
         /// Keys, most significant first.
         keys: Vec<SortKey>,
         /// The LIMIT and OFFSET of the parent node, if only that many rows are needed.
         bound: Option<SortBound>,
     },
-    /// LIMIT and OFFSET.
+    /// Applies LIMIT and OFFSET.
     Limit(Limit),
     /// Drops adjacent duplicates.
     Unique {
@@ -336,16 +339,16 @@ pub enum NodeKind {
     Group {
         /// Sorted input.
         child: NodeId,
-        /// Keys.
+        /// The grouping keys.
         keys: Vec<GroupKey>,
     },
     /// Groups rows and computes aggregates.
     Aggregate(Aggregation),
-    /// Window functions.
+    /// Computes window functions.
     Window(WindowAgg),
-    /// All rows of each child in turn.
+    /// Returns all rows of each child in turn.
     Append {
-        /// Inputs.
+        /// The input nodes.
         children: Vec<NodeId>,
         /// The range-table entry whose member tables the inputs read, or `None` for a set operation.
         range: Option<usize>,
@@ -360,7 +363,7 @@ pub enum NodeKind {
     RecursiveUnion(RecursiveUnion),
     /// Locks rows for FOR UPDATE and the other row-locking clauses.
     LockRows(LockRows),
-    /// INSERT, UPDATE, DELETE.
+    /// Performs INSERT, UPDATE, DELETE or MERGE.
     ModifyTable(Box<ModifyTable>),
     /// Returns the rows of a subtree that another executor runs as a whole.
     Offload {
@@ -386,11 +389,11 @@ impl NodeKind {
 /// Merges sorted inputs. They all write the same slots, so the node buffers one row of each.
 #[derive(Debug)]
 pub struct MergeAppend {
-    /// Inputs.
+    /// The input nodes.
     pub children: Vec<NodeId>,
     /// The range-table entry whose member tables the inputs read.
     pub range: usize,
-    /// The order, most significant key first; the slots are the first input's.
+    /// The sort keys, most significant first. Their slots are those of the first input.
     pub keys: Vec<SortKey>,
     /// The key slots of each input.
     pub slots: Vec<Box<[Slot]>>,
@@ -403,32 +406,32 @@ pub struct MergeAppend {
 /// The bound of a top-N sort: how many sorted rows are needed.
 #[derive(Clone, Debug)]
 pub struct SortBound {
-    /// LIMIT.
+    /// The value of LIMIT.
     pub count: Value,
-    /// OFFSET.
+    /// The value of OFFSET, if there is one.
     pub offset: Option<Value>,
 }
 
-/// LIMIT and OFFSET.
+/// The plan node that applies LIMIT and OFFSET.
 #[derive(Debug)]
 pub struct Limit {
-    /// Input.
+    /// The input node.
     pub child: NodeId,
-    /// OFFSET, int8.
+    /// The value of OFFSET, as an `int8`.
     pub offset: Option<Value>,
-    /// LIMIT, int8; NULL is no limit.
+    /// The value of LIMIT, as an `int8`. NULL means no limit.
     pub count: Option<Value>,
-    /// For WITH TIES, the keys by which further rows that equal the last one are also returned.
+    /// For WITH TIES, the sort keys. Further rows that equal the last row in these keys are returned as well.
     pub ties: Option<Vec<GroupKey>>,
 }
 
-/// Set-returning functions in a target list: all advance in lock step, and the shorter ones
-/// yield NULL until the longest is done.
+/// The plan node that expands the set-returning functions in a target list. All functions advance together, and the
+/// shorter ones yield NULL until the longest is done.
 #[derive(Debug)]
 pub struct ProjectSet {
-    /// Input.
+    /// The input node.
     pub child: NodeId,
-    /// The calls.
+    /// The calls of set-returning functions.
     pub calls: Vec<SetCall>,
 }
 
@@ -439,32 +442,32 @@ pub struct SetCall {
     pub function: Option<SrfFn>,
     /// Computes the arguments.
     pub program: Program,
-    /// First argument.
+    /// The slot of the first argument.
     pub args: Slot,
     /// Number of arguments.
     pub count: u16,
     /// Whether the function is strict, and so returns no rows if an argument is NULL.
     pub strict: bool,
-    /// Call site.
+    /// The call site of the function.
     pub site: SiteId,
     /// The slot for each returned value.
     pub out: Slot,
-    /// The call, for EXPLAIN.
+    /// The expression of the call, for EXPLAIN.
     pub expr: Expr,
 }
 
-/// INTERSECT or EXCEPT.
+/// The plan node for INTERSECT or EXCEPT.
 #[derive(Debug)]
 pub struct SetOperationNode {
-    /// An Append of both inputs. Left rows come first, and `flag` identifies the side.
+    /// An Append of both inputs. Left rows come first, and `side_flag` identifies the side.
     pub child: NodeId,
-    /// INTERSECT or EXCEPT.
+    /// The operation, INTERSECT or EXCEPT.
     pub op: SetOp,
     /// Whether ALL was specified.
     pub all: bool,
     /// Whether the node uses a hash table instead of sorted input.
     pub hashed: bool,
-    /// 0 for a row of the left input, 1 for the right.
+    /// The slot that holds 0 for a row of the left input and 1 for a row of the right input.
     pub flag: Slot,
     /// The columns by which rows are compared.
     pub keys: Vec<GroupKey>,

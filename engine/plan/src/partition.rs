@@ -59,7 +59,7 @@ pub struct PartitionColumn {
     pub attno: i16,
     /// The column's name or the expression's SQL text, for messages.
     pub text: Arc<str>,
-    /// The value, over range-table entry 0.
+    /// The expression that computes the key column from a row. It refers to the table as range-table entry 0.
     pub expr: Expr,
     /// Its type.
     pub type_oid: Oid,
@@ -67,7 +67,7 @@ pub struct PartitionColumn {
     pub typmod: i32,
     /// The collation it is compared by.
     pub collation: Oid,
-    /// The operator family: a B-tree's, or a hash family.
+    /// The operator family of the column's operator class, which is a B-tree or a hash family.
     pub family: Oid,
     /// The type that the operator class is for.
     pub class_type: Oid,
@@ -89,7 +89,7 @@ impl PartitionColumn {
             && !redoubt_analyze::properties::has_varying_cast(&self.expr, env)?)
     }
 
-    /// How its values compare.
+    /// Returns the comparison for the column's values.
     pub fn order(&self) -> ValueOrder {
         let is_polymorphic = crate::planner::inspect::is_polymorphic(self.class_type);
         ValueOrder {
@@ -113,7 +113,7 @@ pub struct PartitionKey {
 pub enum RangeDatum {
     /// MINVALUE, which is below all values.
     Min,
-    /// A value.
+    /// An ordinary bound value.
     Value(Datum),
     /// MAXVALUE, which is above all values.
     Max,
@@ -135,9 +135,9 @@ pub enum PartitionBound {
     },
     /// The rows whose key's hash code has this remainder.
     Hash {
-        /// The divisor.
+        /// The modulus by which the key's hash code is divided.
         modulus: i32,
-        /// The remainder.
+        /// The remainder that this partition's hash codes have.
         remainder: i32,
     },
 }
@@ -185,17 +185,17 @@ fn compare_key(types: &[ValueOrder], key: &[Datum], end: &[RangeDatum]) -> Order
 
 /// The interval of values that a query selects for each column of a partition key.
 pub(crate) trait KeyIntervals {
-    /// Returns whether a value is below, inside or above the column's interval. With `side`, it tests the position just
-    /// below or just above the value.
+    /// Returns whether a value is below, inside or above the column's interval. If `side` is `Less` or `Greater`, the
+    /// position just below or just above the value is tested instead.
     fn locate(&self, column: usize, value: &Datum, side: Ordering) -> Ordering;
-    /// Whether the interval is at most one value.
+    /// Whether the column's interval contains at most one value.
     fn is_point(&self, column: usize) -> bool;
     fn excludes_null(&self, column: usize) -> bool;
 }
 
-/// Returns the position, relative to the selected intervals, of the last keys before a range bound (with `is_before`)
-/// or else of the first keys from that bound on. A column is considered only if each earlier column is restricted to
-/// one value.
+/// Returns whether the keys next to a range bound are below, inside or above the selected intervals. With `is_before`,
+/// these are the last keys before the bound. Otherwise they are the first keys from the bound on. A column is
+/// considered only if each earlier column is restricted to one value.
 fn locate_bound(wanted: &impl KeyIntervals, end: &[RangeDatum], is_before: bool) -> Ordering {
     for (column, part) in end.iter().enumerate() {
         let side = match (end.get(column + 1), is_before) {
@@ -232,9 +232,10 @@ pub struct PartitionLookup {
     default: Option<usize>,
     /// The partitions in the order of their bounds: the order in which they are read.
     order: Vec<usize>,
-    /// For each partition, its position in `order`.
+    /// For each partition, its position in `partitions_in_order`.
     ranks: Vec<usize>,
-    /// The key columns with a user-defined order, for which the bounds hold ranks instead of values.
+    /// The sorted bound values of each key column that has a user-defined order. For those columns, the stored bounds
+    /// hold ranks among these values instead of the values themselves.
     user_ranks: Vec<user_order::Ranks>,
 }
 
@@ -305,7 +306,7 @@ impl PartitionLookup {
     }
 
     /// Returns the list or range partitions that may hold keys within these intervals, as positions in
-    /// [`PartitionLookup::in_order`].
+    /// [`PartitionLookup::ordered_partitions`].
     pub(crate) fn candidates(&self, wanted: &impl KeyIntervals) -> BTreeSet<usize> {
         let locate = |value: &Datum| wanted.locate(0, value, Ordering::Equal);
         let values = &self.values[self.values.partition_point(|(value, _)| locate(value).is_lt())..];
@@ -330,7 +331,7 @@ impl PartitionLookup {
         found.chain(self.default.filter(|_| !is_covered())).map(|at| self.ranks[at]).collect()
     }
 
-    /// Returns a partition's position in [`PartitionLookup::in_order`].
+    /// Returns a partition's position in [`PartitionLookup::ordered_partitions`].
     pub(crate) fn position_of(&self, partition: usize) -> usize {
         self.ranks[partition]
     }
@@ -437,8 +438,8 @@ pub const SATISFIES_HASH: Oid = 5028;
 /// The seed of the hash function for hash partitioning (`HASH_PARTITION_SEED`).
 pub const HASH_SEED: i64 = 0x7A5B_2236_7996_DCFD;
 
-/// The seeded hash functions that may encounter a `jsonb` value. Data format 4 hashed those differently from
-/// PostgreSQL.
+/// The seeded hash functions that may have to hash a `jsonb` value. Data format 4 hashed `jsonb` values differently
+/// from PostgreSQL.
 pub const JSONB_HASH_FUNCTIONS: [&str; 5] = [
     "jsonb_hash_extended",
     "hash_array_extended",

@@ -95,7 +95,7 @@ pub(crate) struct TopPlan {
 }
 
 impl<'a> Builder<'a> {
-    /// Plans a query level; the caller picks a path and makes it a plan.
+    /// Builds the candidate paths of a query level. The caller picks one of them and converts it to a plan.
     pub(crate) fn plan_level(&mut self, query: Query, fraction: f64) -> PgResult<PlannedLevel> {
         self.plan_level_for(query, &path::demand::Demand { fraction, ..Default::default() })
     }

@@ -17,10 +17,10 @@ use redoubt_functions::{Oid, ScalarFn, TupleDesc};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A compiled expression or list of them. It can be serialized if DataFusion can run it.
+/// A compiled expression or list of expressions. A program that DataFusion can run can also be serialized.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub struct Program {
-    /// The steps.
+    /// The steps, in execution order.
     pub steps: Box<[Step]>,
 }
 
@@ -102,19 +102,19 @@ pub enum Comparison {
 /// All are strict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FastOp {
-    /// Any mixture of int2, int4 and int8.
+    /// A comparison of two integers, in any combination of int2, int4 and int8.
     Int(Comparison),
-    /// float8 against float8; NaN is equal to itself and above all others.
+    /// A comparison of two float8 values. NaN is equal to itself and greater than all other values.
     Float(Comparison),
-    /// Two texts in the C collation, or two names.
+    /// A comparison of two text values in the C collation, or of two names.
     Text(Comparison),
-    /// Two oids.
+    /// A comparison of two OIDs.
     Oid(Comparison),
-    /// Two dates.
+    /// A comparison of two dates.
     Date(Comparison),
-    /// Two timestamps, with or without time zone.
+    /// A comparison of two timestamps, with or without time zone.
     Timestamp(Comparison),
-    /// Two booleans.
+    /// A comparison of two booleans.
     Bool(Comparison),
     /// int4 + int4.
     Int4Add,
@@ -135,36 +135,36 @@ pub enum FastOp {
 pub enum Step {
     /// Copies a slot.
     Copy {
-        /// Source.
+        /// The slot to copy from.
         from: Slot,
-        /// Destination.
+        /// The slot to copy to.
         to: Slot,
     },
     /// Calls a function on `count` consecutive slots.
     Call {
-        /// The function.
+        /// The function to call.
         #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
-        /// First argument.
+        /// The slot of the first argument.
         args: Slot,
         /// Number of arguments.
         count: u16,
         /// Whether the result is NULL if any argument is NULL.
         strict: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
-        /// Call site.
+        /// The call site of the function.
         site: SiteId,
     },
-    /// A built-in operator computed in place.
+    /// Evaluates a built-in operator inline, without a function call.
     Fast {
-        /// The operator.
+        /// The operator to evaluate.
         op: FastOp,
-        /// Left operand.
+        /// The slot of the left operand.
         left: Slot,
-        /// Right operand.
+        /// The slot of the right operand.
         right: Slot,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// Fails with `0A000` in place of a function that is not implemented. The error is raised only when the call is
@@ -175,25 +175,25 @@ pub enum Step {
     Jump(u32),
     /// Jumps unless the condition is true.
     JumpUnless {
-        /// Condition.
+        /// The slot of the condition.
         condition: Slot,
-        /// Target.
+        /// The index of the step to jump to.
         to: u32,
     },
     /// Jumps if the value is not NULL.
     JumpIfNotNull {
-        /// Value.
+        /// The slot of the value to test.
         value: Slot,
-        /// Target.
+        /// The index of the step to jump to.
         to: u32,
     },
     /// One conjunct of a filter. Ends the program and rejects the row unless the condition is true.
     Require(Slot),
     /// One argument of an AND. Jumps past the AND as soon as the result is false.
     And {
-        /// The argument.
+        /// The slot of the argument.
         arg: Slot,
-        /// The conjunction so far.
+        /// The slot that accumulates the result of the AND.
         out: Slot,
         /// Whether this is the first argument.
         first: bool,
@@ -202,49 +202,49 @@ pub enum Step {
     },
     /// One argument of an OR. Jumps past the OR as soon as the result is true.
     Or {
-        /// The argument.
+        /// The slot of the argument.
         arg: Slot,
-        /// The disjunction so far.
+        /// The slot that accumulates the result of the OR.
         out: Slot,
         /// Whether this is the first argument.
         first: bool,
         /// The first step after the OR.
         end: u32,
     },
-    /// NOT.
+    /// Negates a boolean value (NOT).
     Not {
-        /// Argument.
+        /// The slot of the argument.
         arg: Slot,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// IS [NOT] NULL of a value that is not a row.
     IsNull {
-        /// Argument.
+        /// The slot of the value to test.
         arg: Slot,
-        /// IS NOT NULL.
+        /// Whether the test is IS NOT NULL.
         negated: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// `IS [NOT] NULL` of a row, which tests that all fields are NULL, or that none is.
     RowIsNull {
-        /// Argument.
+        /// The slot of the row to test.
         arg: Slot,
-        /// IS NOT NULL.
+        /// Whether the test is IS NOT NULL.
         negated: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
-    /// IS [NOT] TRUE, FALSE, UNKNOWN.
+    /// Evaluates `IS [NOT] TRUE`, `IS [NOT] FALSE` or `IS [NOT] UNKNOWN`.
     BooleanTest {
-        /// Argument.
+        /// The slot of the value to test.
         arg: Slot,
         /// The truth value to test for, or `None` for UNKNOWN.
         value: Option<bool>,
-        /// IS NOT.
+        /// Whether the test is negated, as in IS NOT TRUE.
         negated: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// `IS [NOT] DISTINCT FROM`. Two NULLs are not distinct, and NULL is distinct from any other value. Otherwise the
@@ -253,53 +253,53 @@ pub enum Step {
         /// The equality function.
         #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
-        /// Its two arguments.
+        /// The first of the two consecutive argument slots.
         args: Slot,
-        /// IS NOT DISTINCT FROM.
+        /// Whether the test is IS NOT DISTINCT FROM.
         negated: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
-        /// Call site.
+        /// The call site of the equality function.
         site: SiteId,
     },
-    /// NULLIF.
+    /// Evaluates NULLIF, which returns NULL if its two arguments are equal, and otherwise the first.
     NullIf {
         /// The equality function.
         #[serde(with = "redoubt_functions::by_name::function")]
         function: ScalarFn,
-        /// Its two arguments.
+        /// The first of the two consecutive argument slots.
         args: Slot,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
-        /// Call site.
+        /// The call site of the equality function.
         site: SiteId,
     },
     /// GREATEST or LEAST over consecutive slots.
     MinMax {
         /// True for GREATEST, false for LEAST.
         greatest: bool,
-        /// First argument.
+        /// The slot of the first argument.
         args: Slot,
         /// Number of arguments.
         count: u16,
-        /// Their type.
+        /// The type of the arguments.
         type_oid: Oid,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// `scalar op ANY|ALL (array)`.
     ArrayOp(Box<ArrayOp>),
     /// ARRAY[...] over consecutive slots.
     MakeArray {
-        /// First element.
+        /// The slot of the first element.
         args: Slot,
         /// Number of elements.
         count: u32,
         /// Element type.
         element_type: Oid,
-        /// Elements are arrays of one dimension fewer.
+        /// Whether the elements are themselves arrays, with one dimension fewer than the result.
         multidim: bool,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// ROW(...) over consecutive slots.
@@ -307,140 +307,140 @@ pub enum Step {
     MakeRow(Box<MakeRow>),
     /// Selects a field of a composite value. The result is NULL if the composite is NULL.
     Field {
-        /// The composite.
+        /// The slot of the composite value.
         arg: Slot,
         /// Attribute number, 1-based.
         field: i16,
         /// The type and type modifier that the plan expects the field to have.
         ty: (Oid, i32),
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
-    /// `a[i]`, `a[i:j]`.
+    /// Fetches an element or a slice, as in `a[i]` or `a[i:j]`.
     Subscript(Box<SubscriptOp>),
-    /// A value with one part replaced.
+    /// Builds a copy of a value with one field, element or slice replaced.
     #[serde(skip)]
     Store(Box<StoreOp>),
     /// An I/O conversion cast, which goes through the text representation.
     ViaText {
-        /// Argument.
+        /// The slot of the value to convert.
         arg: Slot,
-        /// Its type.
+        /// The source type.
         from: Oid,
-        /// Result type.
+        /// The target type.
         to: Oid,
-        /// Result's modifier.
+        /// The type modifier of the result.
         typmod: i32,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// A cast of every element of an array.
     #[serde(skip)]
     ArrayCast(Box<ArrayCast>),
-    /// A subquery's value.
+    /// Evaluates a subquery.
     SubPlan {
         /// The subplan to evaluate.
         id: SubPlanId,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
     /// Checks a value against a domain's constraints; it passes through unchanged.
     CheckDomain {
-        /// Value of the base type.
+        /// The slot of the value to check, which has the domain's base type.
         arg: Slot,
-        /// The domain.
+        /// The OID of the domain.
         domain: Oid,
-        /// Result.
+        /// The slot for the result.
         out: Slot,
     },
 }
 
-/// `scalar op ANY|ALL (array)`.
+/// The operands of a step that evaluates `scalar op ANY|ALL (array)`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ArrayOp {
-    /// The element operator.
+    /// The operator that compares the scalar with one element.
     #[serde(with = "redoubt_functions::by_name::function")]
     pub function: ScalarFn,
     /// Whether the operator is strict.
     pub strict: bool,
     /// The first of the operator's two argument slots. It holds the scalar.
     pub args: Slot,
-    /// The array.
+    /// The slot of the array.
     pub array: Slot,
-    /// ANY, as opposed to ALL.
+    /// True for ANY, false for ALL.
     pub any: bool,
-    /// Result.
+    /// The slot for the result.
     pub out: Slot,
-    /// Call site.
+    /// The call site of the operator.
     pub site: SiteId,
-    /// The type to hash by and the number of the execution's array cache, if only equal elements affect the result. A
-    /// long array is hashed when it is seen again.
+    /// The type by which the elements can be hashed, and the number of the execution's array cache that holds the hash
+    /// table. It is set if only equal elements affect the result. A long array is hashed when it occurs a second time.
     pub hashed: Option<(Oid, u32)>,
 }
 
-/// ROW(...).
+/// The operands of a step that evaluates a ROW(...) constructor.
 #[derive(Debug, Clone)]
 pub struct MakeRow {
-    /// First field.
+    /// The slot of the first field.
     pub args: Slot,
     /// Number of fields.
     pub count: u32,
-    /// RECORD or a named composite.
+    /// The row's type: `record` or a named composite type.
     pub type_oid: Oid,
     /// The fields' descriptor.
     pub desc: TupleDesc,
-    /// Result.
+    /// The slot for the result.
     pub out: Slot,
 }
 
-/// A subscripted value.
+/// The operands of a step that fetches an element or a slice by subscripts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SubscriptOp {
     /// How an extension's type is subscripted.
     #[serde(skip)]
     pub extension: Option<TextSubscript>,
-    /// The container.
+    /// The slot of the subscripted value.
     pub container: Slot,
     /// The container's type.
     pub container_type: Oid,
     /// The result's type.
     pub result_type: Oid,
-    /// Lower and upper subscripts.
+    /// The slots of the lower and upper subscripts.
     pub indexes: Box<[(Option<Slot>, Option<Slot>)]>,
     /// Whether this is a slice.
     pub slice: bool,
-    /// Result.
+    /// The slot for the result.
     pub out: Slot,
 }
 
-/// An assignment to a part of a value.
+/// The operands of a step that replaces a field, element or slice of a value.
 #[derive(Debug, Clone)]
 pub struct StoreOp {
-    /// The old value.
+    /// The slot of the value before the assignment.
     pub old: Slot,
     /// The part to replace.
     pub part: AssignmentTarget,
-    /// Its new value.
+    /// The slot of the new value for the replaced part.
     pub new: Slot,
-    /// Result.
+    /// The slot for the result.
     pub out: Slot,
 }
 
-/// Which part is replaced.
+/// The part of a value that an assignment replaces.
 #[derive(Debug, Clone)]
 pub enum AssignmentTarget {
     /// A field of a composite, by attribute number.
     Field {
         /// The field's attribute number.
         field: i16,
-        /// The composite type, for a value that was NULL.
+        /// The composite type, which is needed to build a row if the old value is NULL.
         type_oid: Oid,
-        /// Its columns.
+        /// The columns of the composite type.
         desc: TupleDesc,
     },
     /// An element or a slice.
     Subscript {
-        /// Lower and upper subscripts.
+        /// The slots of the lower and upper subscripts.
         indexes: Box<[(Option<Slot>, Option<Slot>)]>,
         /// Whether this is a slice.
         slice: bool,
@@ -456,7 +456,7 @@ pub enum Container {
     Array(Oid),
     /// A type of fixed length, such as `point`.
     Fixed,
-    /// `jsonb`.
+    /// A `jsonb` value.
     Jsonb,
     /// An extension's type.
     Extension(TextSubscript),
@@ -465,15 +465,15 @@ pub enum Container {
 /// A cast applied to each element of an array.
 #[derive(Debug, Clone)]
 pub struct ArrayCast {
-    /// The array.
+    /// The slot of the array.
     pub arg: Slot,
     /// The slot that holds each element while it is cast.
     pub element: Slot,
-    /// The cast.
+    /// The compiled cast of one element.
     pub cast: Value,
     /// Element type of the result.
     pub element_type: Oid,
-    /// Result.
+    /// The slot for the result.
     pub out: Slot,
 }
 

@@ -11,7 +11,7 @@ use redoubt_analyze::query::{Expr, TargetEntry};
 /// One part of a node's projection.
 #[derive(Clone, Debug)]
 pub struct Projection {
-    /// The purpose of this part.
+    /// What the projection computes.
     pub(crate) kind: ProjectionKind,
     /// The expressions and their destination slots.
     pub(crate) values: Vec<(Expr, Slot)>,
@@ -21,13 +21,13 @@ pub struct Projection {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProjectionKind {
-    /// The row of a statement, a subplan or a WITH query, or the input of a ModifyTable.
+    /// The projection computes the row of a statement, a subplan or a WITH query, or the input of a ModifyTable.
     Row,
     /// The columns of a computed range-table entry.
     Computed(usize),
     /// The columns of a subquery in FROM. `is_plain` says that it only joins and filters.
     Subquery { range: usize, is_plain: bool },
-    /// One input of a set operation, which writes the columns of `result`.
+    /// The projection copies the row of one input of a set operation to the columns of `result`.
     Branch { range: usize, result: usize },
 }
 
@@ -36,7 +36,7 @@ impl Projection {
         Projection { kind, values, hidden: Vec::new() }
     }
 
-    /// All targets in their order.
+    /// Returns all targets of the query level in their original order, including the hidden ones.
     pub(crate) fn targets(&self) -> Vec<Expr> {
         let mut targets = Vec::from_iter(self.values.iter().map(|(expr, _)| expr.clone()));
         for (place, expr) in &self.hidden {
@@ -75,7 +75,7 @@ impl Builder<'_> {
     }
 }
 
-/// Returns the junk targets of a query, in the form of [`Projection::hidden`].
+/// Returns the junk targets of a query, each with its position in the target list.
 pub(crate) fn junk_targets(targets: &[TargetEntry]) -> Vec<(usize, Expr)> {
     targets.iter().filter(|entry| entry.junk).map(|entry| (usize::MAX, entry.expr.clone())).collect()
 }

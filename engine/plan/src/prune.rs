@@ -14,7 +14,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Strategy numbers of B-trees; `<=` and `>=` lie between.
+/// The strategy number of `<` in B-tree operator families.
 const LESS: u8 = 1;
 pub(crate) const EQUAL: u8 = 3;
 const GREATER: u8 = 5;
@@ -47,11 +47,11 @@ impl Pruning {
         self.choose_without(Vec::new(), compute, env)
     }
 
-    /// Like [`Pruning::choose`], but uses only the operands that are known before the first row. Every later choice is
-    /// a subset of this one.
+    /// Selects the children like [`Pruning::select_children`], but uses only the operands that are known before the
+    /// first row. Every later selection is a subset of this one.
     ///
     /// # Errors
-    /// The same as [`Pruning::choose`].
+    /// The same as [`Pruning::select_children`].
     pub fn choose_at_start<'a>(
         &'a self,
         compute: impl FnMut(&'a Value) -> PgResult<Datum>,
@@ -115,7 +115,7 @@ pub(crate) enum KeyTest {
     CompareAny(Comparison),
     /// An OR, which is true if all tests of some arm are.
     Or(Vec<Vec<KeyTest>>),
-    /// A column is NULL, or has a boolean value.
+    /// A test that a key column is NULL, or that it has a given boolean value.
     Is {
         column: usize,
         value: Datum,
@@ -123,7 +123,7 @@ pub(crate) enum KeyTest {
 }
 
 impl KeyTest {
-    /// Whether the test restricts this column, in all of its arms.
+    /// Whether the test restricts this key column. An OR does so only if all its arms do.
     pub(crate) fn restricts(&self, column: usize) -> bool {
         match self {
             KeyTest::Compare(test) | KeyTest::CompareAny(test) => test.column == column,
@@ -139,7 +139,7 @@ pub(crate) struct Comparison {
     /// The index of the column in the partition key.
     pub column: usize,
     pub strategy: u8,
-    /// The index of the operand among the values.
+    /// The index of the comparison's operand in the list of operand values.
     pub operand: usize,
     /// For a hash key, the operand's hash function. Otherwise the operator's function, which is used for an operand of
     /// another type.
@@ -155,7 +155,7 @@ type Candidates = Option<BTreeSet<usize>>;
 pub(crate) struct BoundSearch<'a> {
     pub info: &'a PartitionInfo,
     pub values: &'a [Datum],
-    /// For each value, whether it must not be used. Empty if all may be used.
+    /// For each operand value, whether it is unknown and must not be used. Empty if all may be used.
     pub is_unknown: &'a [bool],
     pub env: &'a dyn Env,
 }
@@ -165,7 +165,7 @@ pub(crate) struct BoundSearch<'a> {
 struct Restriction<'a> {
     column: usize,
     value: &'a Datum,
-    /// The comparison, or `None` for [`KeyTest::Is`].
+    /// The comparison, or `None` for [`KeyTest::IsNullOrBoolean`].
     test: Option<&'a Comparison>,
 }
 
@@ -299,8 +299,8 @@ impl<'a> BoundSearch<'a> {
         Ok(Some(all))
     }
 
-    /// Returns whether a bound, or the position just on one `side` of it, is below, among or above the keys that pass a
-    /// test.
+    /// Returns whether a bound value is below, among or above the keys that pass a restriction. If `side` is `Less` or
+    /// `Greater`, the position just below or just above the value is tested instead.
     fn locate(&self, one: &Restriction<'_>, bound: &Datum, side: Ordering) -> PgResult<Option<Ordering>> {
         let Some(order) = order_of_datums(self.info.key.columns[one.column].order(), bound, one.value) else {
             let Some(test) = one.test.filter(|test| test.strategy != EQUAL) else { return Ok(None) };
@@ -328,7 +328,8 @@ impl<'a> BoundSearch<'a> {
     }
 }
 
-/// The restrictions with non-NULL values during one search of the bounds.
+/// The key intervals that one search of the partition bounds selects. They are given by restrictions with non-NULL
+/// values.
 struct Intervals<'a> {
     search: &'a BoundSearch<'a>,
     known: &'a [Restriction<'a>],

@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// One range-table entry, numbered over all query levels of the statement.
 #[derive(Clone, Debug)]
 pub struct PlanRange {
-    /// Alias.
+    /// The entry's alias.
     pub alias: Arc<str>,
     /// Column names.
     pub column_names: Vec<Arc<str>>,
@@ -27,18 +27,18 @@ pub struct PlanRange {
 pub enum RangeKind {
     /// A table.
     Relation {
-        /// `pg_class.oid`.
+        /// The OID of the table.
         relid: Oid,
         /// `pg_class.relkind`.
         relkind: char,
-        /// Descriptor.
+        /// The table's tuple descriptor.
         desc: TupleDesc,
     },
     /// A subquery.
     Subquery,
-    /// A join; nothing refers to it.
+    /// A join. No column reference points to such an entry.
     Join,
-    /// Functions.
+    /// One or more function calls in FROM.
     Function,
     /// VALUES lists.
     Values,

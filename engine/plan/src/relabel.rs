@@ -5,8 +5,8 @@
 use redoubt_error::PgResult;
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, types};
 
-/// Returns the function that converts datums of one built-in type to the other, which must be the call's result type.
-/// Returns `None` if both use the same kind of datum.
+/// Returns the function that converts a datum between two binary-compatible built-in types, or `None` if both use the
+/// same kind of datum. The function must be called with `to` as its result type.
 pub(crate) fn conversion(from: Oid, to: Oid) -> Option<ScalarFn> {
     let (from, to) = (from_bits(from, 0)?, from_bits(to, 0)?);
     (std::mem::discriminant(&from) != std::mem::discriminant(&to)).then_some(reinterpret as ScalarFn)

@@ -18,11 +18,11 @@ pub struct RowProgram {
     pub plan: Plan,
     /// Computes all outputs.
     pub program: Program,
-    /// The row, one slot per attribute.
+    /// The first slot of the input row, which has one slot per attribute.
     pub row: Slot,
     /// The number of attributes.
     pub columns: usize,
-    /// The values, in the order of the expressions.
+    /// The slots of the results, in the order of the expressions.
     pub outputs: Vec<Slot>,
 }
 

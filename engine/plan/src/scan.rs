@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct ScanColumns {
     /// The range-table entry scanned.
     pub range: usize,
-    /// `pg_class.oid`.
+    /// The OID of the scanned table.
     pub relid: Oid,
     /// User columns: attribute number (1-based) and slot, ascending by number.
     pub columns: Box<[(i16, Slot)]>,
@@ -25,9 +25,9 @@ pub struct ScanColumns {
     pub split: Option<Box<SplitColumns>>,
     /// System columns: attribute number (negative) and slot.
     pub system: Box<[(i16, Slot)]>,
-    /// The whole row as a composite.
+    /// The slot for the whole row as a composite value, if it is referenced.
     pub whole_row: Option<Slot>,
-    /// The type of that composite.
+    /// The composite type of the whole row.
     pub row_type: Oid,
     /// For an inheritance child, the conversion of its row to the parent's row type.
     pub parent_row: Option<Arc<ParentRowMap>>,
@@ -46,7 +46,7 @@ impl ScanColumns {
 pub struct SplitColumns {
     /// The columns that the recheck and the filter read.
     pub tested: Box<[(i16, Slot)]>,
-    /// The remaining columns.
+    /// The remaining columns, which are decoded only for rows that pass the filter.
     pub rest: Box<[(i16, Slot)]>,
 }
 
@@ -59,7 +59,7 @@ pub struct ParentRowMap {
     pub attnos: Box<[i16]>,
 }
 
-/// A table read from end to end.
+/// The plan node that reads a table sequentially.
 #[derive(Debug)]
 pub struct SeqScan {
     /// The table and the columns to read.
@@ -73,7 +73,7 @@ pub struct SeqScan {
 pub struct Sample {
     /// How rows are chosen.
     pub method: SampleMethod,
-    /// A percentage, `float4`, or a number of rows, `int8`.
+    /// The sample size: a percentage as `float4`, or a number of rows as `int8`.
     pub size: Value,
     /// REPEATABLE's seed, `float8`.
     pub seed: Option<Value>,
@@ -88,7 +88,7 @@ pub struct IndexCondition {
     pub column: usize,
     /// The test on the column.
     pub test: IndexTest,
-    /// For a row comparison, the bound's values for the following index columns.
+    /// For a row comparison, the bound's values for the index columns after `column`.
     pub following_values: Vec<Value>,
 }
 
@@ -97,18 +97,18 @@ pub struct IndexCondition {
 pub enum IndexTest {
     /// Compares with a value: B-tree strategy 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
     Compare {
-        /// The strategy.
+        /// The B-tree strategy number of the comparison.
         strategy: u8,
-        /// The value; NULL matches nothing.
+        /// The value to compare with. NULL matches nothing.
         value: Value,
-        /// Its type, which may differ from the column's within the operator family.
+        /// The value's type, which may differ from the column's within the operator family.
         type_oid: Oid,
     },
     /// `column op ANY (array)`.
     AnyOf {
         /// The strategy number, as in `Compare`. In B-trees and hash indexes it is always `=`.
         strategy: u8,
-        /// The array.
+        /// The array of values to search for.
         array: Value,
         /// Its element type.
         type_oid: Oid,
@@ -119,12 +119,12 @@ pub enum IndexTest {
     NotNull,
 }
 
-/// A table read by an index.
+/// The plan node that reads a table through an index.
 #[derive(Debug)]
 pub struct IndexScan {
     /// The table and the columns to read.
     pub scan: ScanColumns,
-    /// The index.
+    /// The index to scan.
     pub index: Arc<crate::metadata::IndexInfo>,
     /// Conditions that position the scan or are checked on index entries.
     pub conditions: Vec<IndexCondition>,
@@ -136,10 +136,11 @@ pub struct IndexScan {
     pub fetched_rows: f64,
     /// Whether the index is scanned backward.
     pub backward: bool,
-    /// Columns come from the index entry where the page is all-visible: an index-only scan.
+    /// Whether this is an index-only scan, which takes the columns from the index entry if the heap page is
+    /// all-visible.
     pub index_only: bool,
-    /// The distance by which rows are ordered, for EXPLAIN. For a vector index, the only condition then holds the value
-    /// that the distance is measured from.
+    /// The distance expression by which rows are ordered, for EXPLAIN. For a vector index, the scan's single condition
+    /// holds the value that the distance is measured from.
     pub order_by: Vec<Expr>,
     /// The distance ordering, for a GiST index.
     pub distance: Option<Box<Distance>>,
@@ -149,11 +150,11 @@ pub struct IndexScan {
     pub expected_entries: Option<usize>,
 }
 
-/// Describes how a scan runs without its recheck. Whether it may do so depends on the search values, so it is decided
-/// for each search.
+/// Describes how an index scan runs without rechecking its conditions on the rows. Whether it may do so depends on the
+/// search values, so it is decided for each search.
 #[derive(Debug)]
 pub struct ExactSearch {
-    /// [`ScanColumns::before_filter`] without those that only the recheck reads.
+    /// The columns to decode before the filter, excluding those that only the recheck reads.
     pub columns: Box<[(i16, Slot)]>,
     /// Whether the recheck runs anyway, and a row that fails it is an error. Used by `redoubt.verify_plans`.
     pub is_verified: bool,
@@ -162,11 +163,11 @@ pub struct ExactSearch {
 /// An order by the distance of a column from a point.
 #[derive(Debug)]
 pub struct Distance {
-    /// The index column.
+    /// The index column whose distance is measured.
     pub column: usize,
     /// The strategy number of the distance operator in the column's operator class.
     pub strategy: i16,
-    /// The point.
+    /// The point that distances are measured from.
     pub origin: Value,
     /// Computes the exact distance of the current row.
     pub exact: Value,
@@ -177,7 +178,7 @@ pub struct Distance {
 pub struct BitmapHeapScan {
     /// The table and the columns to read.
     pub scan: ScanColumns,
-    /// The bitmap.
+    /// The node that produces the bitmap.
     pub bitmap: NodeId,
     /// The index conditions, checked again on the rows.
     pub recheck: Filter,
@@ -185,27 +186,27 @@ pub struct BitmapHeapScan {
     pub exact: Option<ExactSearch>,
 }
 
-/// A bitmap of the rows that an index finds.
+/// The plan node that builds a bitmap of the rows that an index finds.
 #[derive(Debug)]
 pub struct BitmapIndexScan {
-    /// The table, for its key values' types.
+    /// The OID of the indexed table, which determines the types of the key values.
     pub relid: Oid,
     /// The table's range-table entry, for EXPLAIN.
     pub range: usize,
-    /// The index.
+    /// The index to scan.
     pub index: Arc<crate::metadata::IndexInfo>,
-    /// Conditions.
+    /// The index conditions.
     pub conditions: Vec<IndexCondition>,
     /// The conditions as expressions, for EXPLAIN.
     pub exprs: Vec<Expr>,
 }
 
-/// Rows read by ctid.
+/// The plan node that reads rows by their ctid.
 #[derive(Debug)]
 pub struct TidScan {
     /// The table and the columns to read.
     pub scan: ScanColumns,
-    /// Either alternative TIDs, or range bounds that must all hold.
+    /// The tests on ctid. They are either a list of TIDs, of which any may match, or range bounds that must all hold.
     pub tids: Vec<(Value, TidTest)>,
     /// The conditions, for EXPLAIN.
     pub exprs: Vec<Expr>,
@@ -214,11 +215,11 @@ pub struct TidScan {
 /// Scans functions in FROM. The results of several functions are combined row by row.
 #[derive(Debug)]
 pub struct FunctionScan {
-    /// The range-table entry.
+    /// The range-table entry of the FROM item.
     pub range: usize,
-    /// The calls.
+    /// The function calls.
     pub functions: Vec<ScanFunction>,
-    /// WITH ORDINALITY: where the row number goes.
+    /// The slot for the row number of WITH ORDINALITY.
     pub ordinality: Option<Slot>,
 }
 
@@ -229,7 +230,7 @@ pub struct ScanFunction {
     pub call: ScanCall,
     /// Whether a second call might give other rows, or have effects.
     pub volatile: bool,
-    /// Whether the arguments come from other rows.
+    /// Whether the arguments refer to columns of other relations.
     pub correlated: bool,
     /// The call, for EXPLAIN.
     pub expr: Expr,
@@ -242,7 +243,7 @@ pub struct ScanFunction {
     pub expected_types: Box<[redoubt_functions::Oid]>,
 }
 
-/// A function in FROM returns a set or one value.
+/// The call of a function in FROM, which returns either a set or one value.
 #[derive(Debug)]
 pub enum ScanCall {
     /// A set-returning call.
@@ -251,23 +252,23 @@ pub enum ScanCall {
     Scalar(Value),
 }
 
-/// A trigger's transition table.
+/// The plan node that scans a trigger's transition table.
 #[derive(Debug)]
 pub struct TuplestoreScan {
     /// The range-table entry.
     pub range: usize,
-    /// The parameter that holds its rows.
+    /// The parameter that holds the transition table's rows.
     pub rows: Value,
     /// Columns that are read: column index and slot.
     pub columns: Box<[(usize, Slot)]>,
 }
 
-/// VALUES lists.
+/// The plan node that scans a VALUES list.
 #[derive(Debug)]
 pub struct ValuesScan {
     /// The range-table entry.
     pub range: usize,
-    /// One per row.
+    /// The rows of the VALUES list.
     pub rows: Vec<ValuesRow>,
     /// Columns that are read: column index and slot.
     pub columns: Box<[(usize, Slot)]>,
@@ -278,7 +279,7 @@ pub struct ValuesScan {
 pub enum ValuesRow {
     /// A row of constants, one for each of `ValuesScan::columns`.
     Constant(Box<[Datum]>),
-    /// Computed; the program writes the columns' slots itself.
+    /// A row that is computed by a program, which writes the columns' slots itself.
     Computed(Program),
 }
 
@@ -287,7 +288,7 @@ pub enum ValuesRow {
 pub struct CteScan {
     /// The range-table entry.
     pub range: usize,
-    /// The number in `Plan::ctes`.
+    /// The index of the WITH query in `Plan::ctes`.
     pub cte: usize,
     /// The columns that are read, as (column index in the WITH query, slot).
     pub columns: Box<[(usize, Slot)]>,

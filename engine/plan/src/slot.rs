@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-/// The number of a datum in the frame.
+/// The index of one datum in the frame, which is the vector of values of a statement's execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Slot(pub u32);
 

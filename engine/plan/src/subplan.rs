@@ -20,18 +20,18 @@ impl SubPlanId {
 /// A subquery in an expression.
 #[derive(Debug)]
 pub struct SubPlan {
-    /// The identity of the subquery that this plan implements.
+    /// The `EvaluationId` of the subquery that this plan implements.
     pub identity: EvaluationId,
     /// Its top node.
     pub root: NodeId,
     /// The kind of subquery.
     pub kind: SubPlanKind,
-    /// The slots that it reads and that are written outside it, which make it correlated.
+    /// The slots that the subplan reads and that are written outside it. If there are any, it is correlated.
     pub external: SlotSet,
     /// Whether this is an init plan, which refers to no column of the calling row.
     pub init: bool,
-    /// Whether the result is independent of the calling row, and so is cached until it is reset through some
-    /// [`Dependents`].
+    /// Whether the result is independent of the calling row, and so is cached. It is reset by the nodes that list the
+    /// subplan in their [`DependentCaches`].
     pub caches_result: bool,
     /// The cached results to reset for each calling row.
     pub dependents: Dependents,
@@ -40,11 +40,11 @@ pub struct SubPlan {
     pub is_repeatable: bool,
     /// For the source of `SET (a, b) = (SELECT ...)`, the number of assigned columns. Otherwise 0.
     pub assigned_columns: usize,
-    /// The columns that it reads from outside, for EXPLAIN.
+    /// The outer columns that the subplan reads, for EXPLAIN.
     pub outer_columns: Vec<Expr>,
     /// The output columns of the subquery.
     pub columns: Vec<Slot>,
-    /// The comparisons, for EXPLAIN.
+    /// The comparisons of an ANY, ALL or row comparison subquery, for EXPLAIN.
     pub tests: Vec<Expr>,
 }
 
@@ -60,18 +60,18 @@ pub struct Dependents {
 /// The kind of a subquery, which defines how its rows become a value.
 #[derive(Debug)]
 pub enum SubPlanKind {
-    /// EXISTS.
+    /// An EXISTS subquery, which tests whether there is a row.
     Exists,
-    /// The single value of the single row; NULL if there is no row.
+    /// A scalar subquery. It returns the value of its single row, or NULL if there is no row.
     Scalar,
-    /// ARRAY(...) of this element type.
+    /// An ARRAY(...) subquery, which collects its rows into an array.
     Array {
         /// Element type.
         element_type: redoubt_functions::Oid,
-        /// The elements are arrays themselves.
+        /// Whether the elements are themselves arrays.
         multidim: bool,
     },
-    /// ANY or ALL: compares with each row.
+    /// An ANY or ALL subquery, which compares the left operands with each row.
     Quantified {
         /// True for ANY, false for ALL.
         any: bool,
@@ -82,20 +82,20 @@ pub enum SubPlanKind {
         /// Compares the left sides with the current row.
         test: Value,
     },
-    /// Compares with the single row; NULL if there is none.
+    /// A row comparison with the subquery's single row. The result is NULL if there is no row.
     RowCompare {
         /// Computes the left sides.
         left: Program,
         /// The slots of the left operands.
         left_slots: Vec<Slot>,
-        /// The comparison.
+        /// Compares the left operands with the subquery's row.
         test: Value,
     },
     /// ANY over a subquery that does not depend on the outer row: probes a hash table of its rows.
     HashedAny {
         /// Computes the left sides.
         left: Program,
-        /// Left sides, subquery columns, and how they are hashed and compared.
+        /// The hash keys. Each pairs a left operand with a subquery column, and says how they are hashed and compared.
         keys: Vec<HashedKey>,
         /// Compares the left sides with one row, for keys that contain NULLs.
         test: Value,
@@ -107,9 +107,9 @@ pub enum SubPlanKind {
 /// One column of a hashed ANY.
 #[derive(Debug)]
 pub struct HashedKey {
-    /// The outer value.
+    /// The slot of the left operand.
     pub left: Slot,
-    /// The subquery's column.
+    /// The slot of the subquery's column.
     pub right: Slot,
     /// How the two values are hashed and compared.
     pub equality: KeyEquality,
@@ -122,10 +122,10 @@ pub struct CtePlan {
     pub name: Arc<str>,
     /// Its top node.
     pub root: NodeId,
-    /// The columns it writes, in order.
+    /// The slots of the query's output columns, in order.
     pub columns: Vec<Slot>,
     /// The kind of statement. One that modifies data always runs to completion.
     pub command: CommandType,
-    /// Slots it reads that are written outside.
+    /// The slots that the WITH query reads and that are written outside it.
     pub external: SlotSet,
 }

@@ -19,32 +19,32 @@ pub struct WindowAgg {
     /// Whether this is the topmost window, which drops rows that fail the run condition. A lower window passes them on
     /// with NULL results.
     pub is_top: bool,
-    /// Input, sorted by partition and order.
+    /// The input node, sorted by the PARTITION BY and ORDER BY keys.
     pub child: NodeId,
-    /// PARTITION BY.
+    /// The PARTITION BY keys.
     pub partition: Vec<GroupKey>,
     /// The estimated number of partitions.
     pub partitions: f64,
-    /// ORDER BY: rows equal by these are peers.
+    /// The ORDER BY keys, compared for equality. Rows that are equal in them are peers.
     pub order: Vec<GroupKey>,
-    /// ORDER BY with directions, for RANGE with offset.
+    /// The ORDER BY keys with their directions, for a RANGE frame with an offset.
     pub order_keys: Vec<SortKey>,
-    /// Frame.
+    /// The window frame.
     pub frame: Frame,
-    /// Functions.
+    /// The window function calls.
     pub calls: Vec<WindowCall>,
 }
 
 /// A window frame.
 #[derive(Debug)]
 pub struct Frame {
-    /// ROWS, RANGE, GROUPS.
+    /// The frame mode: ROWS, RANGE or GROUPS.
     pub mode: FrameMode,
-    /// Start.
+    /// The start of the frame.
     pub start: Bound,
-    /// End.
+    /// The end of the frame.
     pub end: Bound,
-    /// EXCLUDE.
+    /// The frame's EXCLUDE clause.
     pub exclude: FrameExclude,
     /// For RANGE with an offset, the `in_range` functions that compare with the order key plus or minus the offset.
     pub in_range: Option<InRange>,
@@ -96,7 +96,7 @@ pub enum WindowFunction {
         code: redoubt_functions::extension::WindowFn,
         /// Computes the arguments for a row.
         program: Program,
-        /// First argument.
+        /// The slot of the first argument.
         args: Slot,
         /// Number of arguments.
         count: u16,
@@ -110,7 +110,7 @@ pub enum WindowFunction {
         /// A separate program for each argument, because the value is computed on a different row than the offset and
         /// the default.
         arg_programs: Box<[Program]>,
-        /// First argument.
+        /// The slot of the first argument.
         args: Slot,
         /// Number of arguments.
         count: u16,

@@ -85,8 +85,8 @@ impl Bounds {
     }
 }
 
-/// Returns the center and radius of an arc, or `None` if the arc is a straight line. Stored keys depend on this exact
-/// arithmetic.
+/// Returns the center and radius of the arc through three points, or `None` if they lie on a straight line. The
+/// arithmetic must not change, because the keys of stored values depend on its exact result.
 pub fn circle_through([start, middle, end]: [Coord; 3]) -> Option<(Coord, f64)> {
     count_steps(1);
     let (ax, ay, bx, by) = (middle.x - start.x, middle.y - start.y, end.x - start.x, end.y - start.y);

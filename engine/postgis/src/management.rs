@@ -6,8 +6,8 @@ use redoubt_extensions::definition::Definition;
 use redoubt_functions::Datum;
 use redoubt_version::PostgresVersion;
 
-/// The reported GEOS and PROJ versions, which clients use to detect features. They are the versions used by the
-/// reference PostGIS build.
+/// The GEOS version that is reported, which clients use to detect features. Like the PROJ version, it is the one used
+/// by the reference PostGIS build.
 const GEOS: &str = "3.11.1-CAPI-1.17.1";
 const PROJ: &str = "9.1.1";
 

@@ -97,7 +97,8 @@ impl Coord {
         [self.x, self.y, if dims.z { self.z } else { self.m }, self.m].into_iter().take(dims.count())
     }
 
-    /// The inverse of [`Coord::ordinates`].
+    /// Builds a position from X and Y, followed by Z and M if `dims` includes them. This is the inverse of
+    /// [`Coord::ordinates`].
     pub fn from_ordinates(dims: Dims, ordinates: impl IntoIterator<Item = f64>) -> Coord {
         let mut ordinates = ordinates.into_iter();
         let mut next = |is_there: bool| if is_there { ordinates.next().unwrap_or(0.0) } else { 0.0 };
@@ -418,7 +419,8 @@ pub(crate) fn check_same_srid(function: &str, a: (Kind, i32), b: (Kind, i32)) ->
     Err(error(format!("{function}: Operation on mixed SRID geometries {a} != {b}")))
 }
 
-/// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds [`MAX_DEPTH`].
+/// Returns the depth of the members of a collection that is at `depth`, or an error if that exceeds
+/// [`MAX_NESTING_DEPTH`].
 pub(crate) fn member_depth(depth: usize) -> PgResult<usize> {
     if depth >= MAX_DEPTH {
         return Err(PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "collections are nested too deeply")

@@ -3,9 +3,9 @@
 //! | bytes | contents |
 //! |---|---|
 //! | 8 | the Hilbert curve position of the bounding box's center, big-endian; 0 for an empty value |
-//! | 1 | the layout: `EMPTY`, `BOXED` or `POINT` |
-//! | 32 | if `BOXED`: minimum X and Y, maximum X and Y, each encoded to sort in numeric order |
-//! | | the shape; if `POINT`, only its ordinates |
+//! | 1 | the layout: `LAYOUT_EMPTY`, `LAYOUT_WITH_BOX` or `LAYOUT_POINT` |
+//! | 32 | if `LAYOUT_WITH_BOX`: minimum X and Y, maximum X and Y, each encoded to sort in numeric order |
+//! | | the shape; if `LAYOUT_POINT`, only its ordinates |
 //! | 3 | the SRID times 4, plus 2 for Z and 1 for M, big-endian |
 //!
 //! A shape is one byte for its geometry type, followed by a list of positions, of position lists, or of shapes. A list
@@ -95,7 +95,7 @@ impl<'a> StoredGeometry<'a> {
         Ok(Geometry { srid: self.srid, dims: self.dims, shape })
     }
 
-    /// Like [`Geometry::check_same_srid`], for stored values.
+    /// Returns an error if `other` has a different SRID. The message starts with `function`.
     pub fn check_same_srid(&self, other: &StoredGeometry<'_>, function: &str) -> PgResult<()> {
         check_same_srid(function, (self.kind, self.srid), (other.kind, other.srid))
     }
@@ -153,9 +153,9 @@ impl Geometry {
 /// test `sort_key` determines them.
 const CURVE_FRAMES: [(i32, [u32; 2]); 3] = [(3395, [26, 26]), (3857, [26, 26]), (WGS84, [9, 8])];
 
-/// Returns the Hilbert curve position of a bounding box's center. The curve runs over the bits of single-precision
-/// numbers. For an SRID in `CURVE_FRAMES`, the rectangle is first mapped to the numbers from 1 to 2, which are evenly
-/// spaced.
+/// Returns the Hilbert curve position of a bounding box's center, by which geometries are sorted. The curve runs over
+/// the bits of single-precision numbers. For an SRID in `HILBERT_RECTANGLES`, that SRID's rectangle is first mapped to
+/// the numbers from 1 to 2, which are evenly spaced.
 pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
     let Bounds { min, max } = bounds.rounded();
     let center = min.zip(max, |low, high| f64::from(((low + high) / 2.0) as f32));
@@ -169,8 +169,8 @@ pub(crate) fn sort_position(bounds: Bounds, srid: i32) -> u64 {
 
 /// Returns the distance of a cell along the Hilbert curve of order 32.
 pub fn hilbert(x: u32, y: u32) -> u64 {
-    /// A lookup table that maps the current orientation and four bits each of X and Y to the next orientation and eight
-    /// bits of the distance.
+    /// A lookup table for computing Hilbert curve distances. It maps the current orientation and four bits each of X
+    /// and Y to the next orientation and eight bits of the distance.
     static STEPS: [u16; 1024] = {
         let (mut steps, mut at) = ([0; 1024], 0);
         while at < 1024 {

@@ -200,8 +200,8 @@ fn get_or_compile(
     Ok(function)
 }
 
-/// Checks that a function's body compiles (`plpgsql_validator`). If `begins` gives the body's offset in the client's
-/// statement, warning positions refer to that statement.
+/// Checks that a function's body compiles (`plpgsql_validator`). If `statement_offset` gives the body's offset in the
+/// client's statement, warning positions refer to that statement.
 ///
 /// # Errors
 /// The same errors as in PostgreSQL, with positions relative to the body.

@@ -11,7 +11,7 @@ use redoubt_statement::run::BoundParams;
 use redoubt_statement::transaction::Transaction;
 use redoubt_version::Behavior;
 
-/// The symbol of both trigger functions.
+/// The C symbol shared by the two event trigger functions of `pgaudit`.
 pub(crate) const EVENT_TRIGGER: &str = "pgaudit:log_objects";
 
 pub(crate) const BUILTINS: FunctionTable = session_functions! {

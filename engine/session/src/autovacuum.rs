@@ -25,11 +25,12 @@ use std::time::{Duration, Instant};
 pub(crate) const USER: &str = "postgres";
 /// The stack size of autovacuum threads, the same as that of sessions.
 const STACK_BYTES: usize = 16 << 20;
-/// Every this many rounds, unchanged tables are examined too, to remove the counters of dropped tables.
+/// How many launcher rounds pass between examinations of all tables, including unchanged ones. These remove the
+/// counters of dropped tables.
 const ROUNDS_PER_SWEEP: u64 = 60;
 /// The number of tables examined under one snapshot.
 const TABLES_PER_TRANSACTION: usize = 256;
-/// The settings that [`needs_vacuum_or_analyze`] reads.
+/// The threshold settings that [`needs_vacuum_or_analyze`] reads.
 const THRESHOLDS: [Parameter; 4] = [
     Parameter::AutovacuumVacuumThreshold,
     Parameter::AutovacuumVacuumMaxThreshold,
@@ -41,7 +42,7 @@ const SCALE_FACTORS: [Parameter; 3] = [
     Parameter::AutovacuumVacuumInsertScaleFactor,
     Parameter::AutovacuumAnalyzeScaleFactor,
 ];
-/// How long shutdown waits for the counters to be written to storage.
+/// How long shutdown waits for the tables' modification counters to be written to storage.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State shared by the launcher and the workers.
@@ -66,7 +67,8 @@ struct Queue {
 }
 
 impl Autovacuum {
-    /// Returns the tables that have changed since the last call, and whether their counters could be saved.
+    /// Saves the tables' modification counters. Returns the tables that have changed since the last call, and whether
+    /// the save succeeded.
     fn save_counters(&self, shared: &SharedState) -> (Vec<TableKey>, PgResult<()>) {
         let mut saved = self.saved.lock();
         let touched = shared.counters.take_touched(saved.as_mut());
@@ -201,8 +203,8 @@ fn examine_database(instance: &Arc<Instance>, tables: &[TableKey]) -> PgResult<(
         .try_for_each(|tables| enqueue_due_tables(instance, &mut session, tables))
 }
 
-/// Queues those of `tables` that need vacuuming or analyzing. Reads only their `pg_class` rows, so that a sweep does
-/// not fill the caches with unused table definitions.
+/// Queues those of `tables` that need vacuuming or analyzing. Reads only their `pg_class` rows, so that examining all
+/// tables does not fill the caches with unused table definitions.
 fn enqueue_due_tables(instance: &Arc<Instance>, session: &mut Session, tables: &[TableKey]) -> PgResult<()> {
     let counters = &instance.shared.counters;
     session.tx().ensure_transaction()?;

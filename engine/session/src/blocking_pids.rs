@@ -5,7 +5,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{ArrayValue, CallContext, Datum, ScalarFn, types};
 use std::sync::Arc;
 
-/// The functions, by C symbol.
+/// The functions that report blocking sessions, each with its C symbol.
 pub(crate) const BUILTINS: &[(&str, ScalarFn)] = &[
     ("pg_blocking_pids", blocking_pids),
     ("pg_safe_snapshot_blocking_pids", safe_snapshot_blocking_pids),

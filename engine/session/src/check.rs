@@ -26,7 +26,7 @@ const SETTINGS: [(&str, &str); 5] = [
     ("transaction_timeout", "0"),
 ];
 
-/// What to check.
+/// The options of `redoubt ctl check`: which database and tables to verify.
 #[derive(Serialize, Deserialize)]
 pub struct Request {
     /// The database to check, or `None` for all databases.
@@ -46,8 +46,8 @@ pub struct Report {
     pub damaged: Vec<Finding>,
     /// Objects that could not be checked, and may or may not be damaged.
     pub unchecked: Vec<Finding>,
-    /// Objects that were skipped because they have no guarantee to verify, for example because they are not valid or
-    /// were dropped.
+    /// Objects that were skipped because there is nothing to verify, for example because they are marked as not valid
+    /// or were dropped.
     pub skipped: Vec<Finding>,
     /// Indexes that queries do not use.
     #[serde(default)]
@@ -57,11 +57,11 @@ pub struct Report {
 /// The number of checked objects of each kind. See [`Report::checked`].
 #[derive(Default, Serialize, Deserialize)]
 pub struct Counts {
-    /// Tables and materialized views.
+    /// The number of tables and materialized views checked.
     pub tables: u64,
-    /// Indexes, each including the constraint that it enforces.
+    /// The number of indexes checked. A constraint that an index enforces is counted with that index.
     pub indexes: u64,
-    /// Constraints that no index enforces. A table's NOT NULL constraints count as one.
+    /// The number of constraints checked that no index enforces. A table's NOT NULL constraints count as one.
     pub constraints: u64,
 }
 
@@ -72,7 +72,7 @@ pub struct Finding {
     pub database: String,
     /// The table's name as written in SQL, or `None` if the finding concerns the whole database.
     pub table: Option<String>,
-    /// `database`, `table`, `index`, or a kind of constraint.
+    /// The kind of object: `database`, `table`, `index`, or a kind of constraint.
     pub kind: String,
     /// The name of the index or constraint.
     pub name: Option<String>,
@@ -222,8 +222,8 @@ impl CheckRun<'_> {
         (error.code() == code::ADMIN_SHUTDOWN).then_some(error)
     }
 
-    /// Checks one table in a new session. That way its owner's functions cannot leave state behind for another owner's,
-    /// and a statement that copies or drops the database waits for only one table.
+    /// Checks one table in a new session. A new session keeps one owner's functions from leaving state behind for
+    /// another owner's. It also means that a statement that copies or drops the database waits for only one table.
     fn check_table(
         &mut self,
         database: Oid,
@@ -334,7 +334,8 @@ mod tests {
     use redoubt_functions::{PlainEnv, gist_class, io, types};
     use redoubt_statement::scope::StatementScope;
 
-    /// SQL cannot produce such index entries, so the test inserts them directly into the trees.
+    /// Tests that index entries without a matching row are reported. SQL cannot produce such entries, so the test
+    /// inserts them directly into the indexes.
     #[test]
     fn stray_entries_are_found() -> PgResult<()> {
         let (engine, _volume) = Engine::in_memory()?;

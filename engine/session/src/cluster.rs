@@ -41,17 +41,18 @@ pub enum Role {
 pub struct Member {
     /// The number in the instance's name. It never changes.
     pub id: u16,
-    /// An identifier that changes each time the instance starts.
+    /// The run ID: a random identifier that changes each time the instance starts.
     pub run: u64,
     /// The instance's process ID.
     pub pid: u32,
-    /// The instance's own port.
+    /// The port on which clients can connect directly to this instance.
     pub port: u16,
     /// The instance's current role.
     pub role: Role,
     /// The LSN up to which commits are visible to the instance's snapshots.
     pub lsn: u64,
-    /// Replication lag: how long the writer's last frame took to become visible, or has been waiting so far.
+    /// The replication lag: how long the last batch of log records from the writer took to become visible, or has been
+    /// waiting so far.
     pub lag_us: u64,
     /// The number of sessions on the instance.
     pub connections: usize,
@@ -70,8 +71,8 @@ impl Member {
         format!("instance-{}", self.id)
     }
 
-    /// Returns the lag, plus the time since the last heartbeat if a reader's heartbeats have stopped. Such a reader is
-    /// not known to have applied anything since.
+    /// Returns the replication lag. If a reader's heartbeats have stopped, the time since its last heartbeat is added,
+    /// because it is not known to have applied anything since.
     pub fn effective_lag_us(&self) -> u64 {
         let silence_us = u64::try_from(now_us().saturating_sub(self.at_us)).unwrap_or(0);
         let is_silent = self.role == Role::Reader && self.at_us > 0 && silence_us > MAX_HEARTBEAT_AGE_US;
@@ -97,18 +98,18 @@ pub struct Sender {
 pub struct Receiver {
     /// The LSN at which the stream started.
     pub start_lsn: u64,
-    /// The end LSN of the last frame received.
+    /// The end LSN of the last batch of log records received.
     pub received_lsn: u64,
-    /// When the last frame was sent.
+    /// When the writer sent the last batch of log records.
     pub sent_us: i64,
-    /// When the last frame arrived.
+    /// When the last batch of log records arrived.
     pub received_us: i64,
 }
 
 /// The cluster as one instance sees it.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterStatus {
-    /// This instance.
+    /// The state of this instance.
     pub own: Member,
     /// All instances, as of their last heartbeats.
     pub members: Vec<Member>,
@@ -156,11 +157,11 @@ impl ReplayPauseState {
 /// A cluster condition that a session can wait for.
 #[derive(Clone, Copy, Debug)]
 pub enum WaitCondition {
-    /// This LSN is visible to snapshots on this instance.
+    /// The given LSN is visible to snapshots on this instance.
     Visible(Lsn),
-    /// This LSN is visible to snapshots on every reader.
+    /// The given LSN is visible to snapshots on every reader.
     AppliedByReaders(Lsn),
-    /// The request with this number, made by [`Cluster::request_catch_up`], has been satisfied.
+    /// The request with this sequence number, made by [`Cluster::request_catch_up`], has been satisfied.
     CaughtUp(u64),
     /// This instance is the writer.
     Promoted,
@@ -198,7 +199,8 @@ impl Session {
         if self.in_recovery() { Err(refusal()) } else { Ok(()) }
     }
 
-    /// On a reader, rejects the utility statements that are only allowed in a read-only transaction on the writer.
+    /// On a reader, rejects the utility statements that a read-only transaction may run on the writer but that are not
+    /// allowed during recovery.
     pub(crate) fn check_utility_in_recovery(&self, utility: &UtilityStatement) -> PgResult<()> {
         use UtilityStatement as U;
         match utility {
@@ -213,8 +215,8 @@ impl Session {
         }
     }
 
-    /// Fails if the transaction is being made read-write, but runs on a reader or has already read data as SERIALIZABLE
-    /// READ ONLY.
+    /// Checks a change of the transaction's access mode. Making it read-write fails on a reader, and after it has read
+    /// data as SERIALIZABLE READ ONLY.
     pub(crate) fn check_access_mode(&self, read_only: bool) -> PgResult<()> {
         if !read_only && self.txn.get().is_some_and(|txn| txn.must_stay_read_only()) {
             return Err(redoubt_statement::settings::too_late_for_read_write());

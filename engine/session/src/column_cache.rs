@@ -11,7 +11,8 @@ use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 use std::sync::Arc;
 
 impl Instance {
-    /// Starts the refresh thread. It wakes as often as autovacuum, which also modifies blocks.
+    /// Starts the thread that refreshes the column cache. It wakes at the same interval as autovacuum, because
+    /// autovacuum's changes to blocks make cached columns stale too.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.

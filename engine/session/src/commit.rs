@@ -18,21 +18,22 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 /// How long all commits are made synchronous after a statement has had to wait for another session's asynchronous
 /// commit.
 const SYNCHRONOUS_FOR_US: i64 = 1_000_000;
-/// The log is flushed after this many commits that only changed temporary tables.
+/// The number of commits that changed only temporary tables after which the log is flushed.
 const TEMPORARY_COMMITS_PER_FLUSH: u8 = 64;
 
 /// The LSN up to which the log must be durable before a session's output may be sent.
 pub struct DurabilityBarrier(Arc<Backend>);
 
 impl DurabilityBarrier {
-    /// Returns the LSN that covers the session's own commits and the commits of other sessions that it has observed.
+    /// Returns the LSN that must be durable before output is sent. It covers the session's own commits and the commits
+    /// of other sessions that it has observed.
     #[inline]
     pub fn position(&self) -> Lsn {
         self.0.acknowledged_lsn().max(self.0.observed_lsn())
     }
 
-    /// Returns the LSN that command tags must wait for. It excludes the commits that did not affect the number of rows
-    /// changed.
+    /// Returns the LSN that must be durable before a command tag, such as `UPDATE 3`, is sent. Unlike
+    /// [`Self::required_lsn`], it excludes other sessions' commits that did not affect the number of rows changed.
     #[inline]
     pub fn position_for_command_tags(&self) -> Lsn {
         self.0.acknowledged_lsn().max(self.0.revealed_lsn())
@@ -45,9 +46,10 @@ impl DurabilityBarrier {
     }
 }
 
-/// Tracks commits made under `synchronous_commit = off`. A statement that starts after such a commit was acknowledged
-/// must see it, but snapshots only see durable commits, so the statement has to wait. On a busy server it is cheaper to
-/// make the committers wait instead.
+/// Tracks commits made under `synchronous_commit = off`.
+///
+/// A statement that starts after such a commit was acknowledged must see it. Snapshots only see durable commits, so the
+/// statement has to wait for a flush. On a busy server it is cheaper to make commits synchronous for a while instead.
 #[derive(Default)]
 pub(crate) struct AsynchronousCommits {
     last: AtomicU64,

@@ -55,7 +55,7 @@ pub struct FileSetting {
     pub line: i32,
     /// The parameter name.
     pub name: String,
-    /// The value.
+    /// The parameter's value.
     pub value: String,
     /// Why the setting cannot be applied, if it cannot.
     pub error: Option<String>,

@@ -6,12 +6,12 @@
 use redoubt_error::PgError;
 use std::sync::OnceLock;
 
-/// A callback that receives the error, and the database name if it is known.
+/// A callback that receives an error that reports data corruption, and the database name if it is known.
 pub type Observer = fn(&PgError, Option<&str>);
 
 static OBSERVER: OnceLock<Observer> = OnceLock::new();
 
-/// Sets the process-wide observer. Later calls have no effect.
+/// Sets the process-wide callback for errors that report data corruption. Later calls have no effect.
 pub fn set_observer(observer: Observer) {
     OBSERVER.get_or_init(|| observer);
 }

@@ -24,7 +24,7 @@ const STACK_BYTES: usize = 16 << 20;
 /// How often the scheduler checks the clock, the configuration, and transactions that have changed jobs. This check
 /// reads no tables.
 const TICK_US: i64 = 200_000;
-/// How long to wait after the tables could not be read or written.
+/// How long the scheduler waits after it could not read or write the `pg_cron` tables.
 const RETRY_US: i64 = 5_000_000;
 
 /// State shared by the scheduler, its jobs and sessions.
@@ -36,13 +36,13 @@ pub(crate) struct Scheduler {
 
 #[derive(Default)]
 struct State {
-    /// When to read the tables next.
+    /// When the scheduler next reads the job tables.
     next_us: Option<i64>,
     not_before_us: i64,
     /// The wall-clock time at the last tick.
     clock_us: i64,
     is_reading: bool,
-    /// Whether this writer has read the tables since it started, and since the clock last jumped forward.
+    /// Whether this writer has read the job tables since it started, and since the clock last jumped forward.
     has_read: bool,
     /// Transactions that have changed `cron.job` and are not known to have ended.
     modifying_xids: BTreeSet<Xid>,
@@ -91,8 +91,8 @@ impl Instance {
         std::thread::Builder::new().name("cron".into()).stack_size(STACK_BYTES).spawn(body).map(drop)
     }
 
-    /// Returns the next time at which a job needs this instance. Returns a time in the past while a job is running or
-    /// the next time is unknown.
+    /// Returns the next time at which a scheduled job needs this instance to be running. Returns a time in the past
+    /// while a job is running or the next time is unknown.
     pub fn next_job_us(&self) -> Option<i64> {
         let state = self.cron.state.lock();
         let is_idle = !state.is_reading && state.modifying_xids.is_empty() && state.running.is_empty();

@@ -57,7 +57,8 @@ pub(crate) struct Cursor {
     hold: bool,
     /// Whether a FETCH has failed, after which the cursor's position is unknown.
     failed: bool,
-    /// The savepoint depth at which the cursor was declared. Rolling back to one of those savepoints closes the cursor.
+    /// The number of open savepoints when the cursor was declared. Rolling back to one of those savepoints closes the
+    /// cursor.
     level: usize,
     /// The cursor's snapshot, or `None` once all of its rows are stored.
     snapshot: Option<Snapshot>,
@@ -295,7 +296,7 @@ impl Session {
         self.portals.close(name) || self.cursors.borrow_mut().remove(name).map(Cursor::close).is_some()
     }
 
-    /// The names of the portals and cursors that a rollback to the savepoint of this level closes.
+    /// Returns the names of the portals and cursors that are closed by a rollback to the savepoint at `level`.
     pub(crate) fn portals_from(&self, level: usize) -> Vec<String> {
         let (mut names, cursors) = (self.portals.names_from(level), self.cursors.borrow());
         let closed = cursors.iter().filter(|(_, cursor)| cursor.snapshot.is_some() && cursor.level >= level);
@@ -492,7 +493,8 @@ impl Cursor {
         self.count.ok_or_else(|| PgError::internal("a cursor has an end"))
     }
 
-    /// Sends those of the rows from `first` to `last` that exist to `sink`, and returns how many were sent.
+    /// Sends the rows numbered `first` to `last` to `sink`, stopping at the end of the result. Returns how many were
+    /// sent.
     fn emit_rows(&mut self, session: &Session, first: u64, last: u64, sink: Sink<'_>) -> PgResult<u64> {
         self.run_utility(session)?;
         let scope = match &self.snapshot {

@@ -61,8 +61,8 @@ impl Session {
     }
 }
 
-/// For a statement that changes session state visible to later statements, returns its description for the error raised
-/// in a security-restricted operation.
+/// If the statement changes session state that later statements can see, returns a description of it. The description
+/// is used in the error that forbids it in a security-restricted operation.
 fn session_state_action(utility: &UtilityStatement) -> Option<&'static str> {
     Some(match utility {
         UtilityStatement::Prepare { .. } => "execute PREPARE",

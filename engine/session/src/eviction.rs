@@ -20,7 +20,7 @@ static COLUMNS: Interner<[OutputColumn]> = Interner::empty();
 
 /// The syntax tree of a plannable (non-utility) prepared statement.
 pub(crate) struct SyntaxTree {
-    /// The tree. Empty after an eviction.
+    /// The parsed statement. Empty after the session has evicted its caches.
     tree: OnceLock<DmlStatement>,
     /// Whether the statement is SELECT, VALUES or TABLE.
     pub(crate) is_query: bool,
@@ -84,7 +84,7 @@ impl Prepared {
         Ok(())
     }
 
-    /// Drops everything that can be rebuilt.
+    /// Drops the prepared statement's syntax tree, analysis and plan, to the extent that they can be rebuilt.
     pub(crate) fn evict(&mut self) {
         if let Some(cached) = self.cached_plan.get_mut().take_if(|cached| cached.is_evictable()) {
             *self.evicted_plan.get_mut() = Some(cached.evict());

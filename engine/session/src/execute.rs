@@ -235,7 +235,8 @@ impl Session {
         }
     }
 
-    /// Prepares the portals for another statement, which may change the rows and the definitions of their tables.
+    /// Saves the state of the open portals before another statement runs, because it may change the rows and the
+    /// definitions of their tables.
     #[inline]
     pub(crate) fn before_other_statement(&self) -> PgResult<()> {
         if self.portals.is_empty() || self.is_failed() {

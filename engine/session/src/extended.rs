@@ -24,9 +24,9 @@ pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
     /// The statement's byte range in `text`, or `None` for an empty query.
     pub(crate) range: Option<Range<usize>>,
-    /// The statement, if it is a utility statement.
+    /// The parsed statement, if it is a utility statement.
     pub(crate) utility: Option<Box<Statement>>,
-    /// The statement, if it is plannable.
+    /// The parsed statement, if it is plannable (not a utility statement).
     pub(crate) dml: Option<SyntaxTree>,
     /// The parameter types that the client declared. 0 means that the type is to be inferred.
     pub(crate) declared_types: Vec<Oid>,
@@ -54,8 +54,8 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// Creates a statement that has not been described or planned yet. `is_in_text` is whether parsing `text`
-    /// reproduces it.
+    /// Creates a prepared statement that has not been described or planned yet. `is_in_text` is whether `statement` can
+    /// be recovered by parsing `text` again.
     pub(crate) fn new(name: &str, text: &str, statement: Option<Statement>, is_in_text: bool) -> Prepared {
         let dml = statement.as_ref().and_then(|statement| statement.kind.as_dml());
         Prepared {

@@ -18,7 +18,7 @@ pub struct FunctionCall<'a> {
     pub function: Oid,
     /// Format codes of the arguments: none, one for all, or one each.
     pub formats: Vec<i16>,
-    /// The arguments.
+    /// The arguments' values as sent by the client, with `None` for NULL.
     pub args: Vec<Option<&'a [u8]>>,
     /// Format code of the result.
     pub result_format: i16,

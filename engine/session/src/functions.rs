@@ -99,8 +99,8 @@ pub(crate) fn row(desc: &TupleDesc, fields: Vec<Datum>) -> Datum {
     }))
 }
 
-/// Projects records that have the columns of all PostgreSQL versions onto the output columns that `pg_proc` declares
-/// for the called function.
+/// Reduces records to the output columns that `pg_proc` declares for the called function. The records have the columns
+/// of all supported PostgreSQL versions, and each version declares a subset.
 pub(crate) fn project_declared_rows(
     env: &StatementEnv<'_>,
     context: &CallContext<'_>,

@@ -85,8 +85,8 @@ impl History {
 }
 
 impl Instance {
-    /// Starts the sampler thread, which runs as long as the instance exists. Statement calls are only counted if there
-    /// is an observer.
+    /// Starts the thread that samples the active sessions, which runs as long as the instance exists. Calls of
+    /// statements are counted only if an `observer` is given to receive the counts.
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.

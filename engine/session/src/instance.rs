@@ -278,7 +278,7 @@ impl Instance {
         self.reloads.load(Ordering::Acquire)
     }
 
-    /// `authentication_timeout`, in seconds.
+    /// Returns `authentication_timeout`, in seconds.
     pub fn authentication_timeout_s(&self) -> u64 {
         self.settings.read().int(Parameter::AuthenticationTimeout) as u64
     }
@@ -307,7 +307,7 @@ impl Instance {
         result
     }
 
-    /// See [`Durability::request_flush`].
+    /// Starts sending the log up to `lsn` immediately. See [`Durability::request_flush`].
     pub fn request_flush(&self, lsn: Lsn) {
         memory::uncharged(|| self.durability.request_flush(lsn));
     }
@@ -318,7 +318,8 @@ impl Instance {
         self.durability.vdl() >= lsn && self.durability.may_respond()
     }
 
-    /// Returns the number of sessions that are waiting in lock queues that are making progress.
+    /// Returns the number of sessions that are waiting for a lock in a queue that keeps moving, so that their waits are
+    /// expected to be short.
     pub fn short_lock_waits(&self) -> usize {
         self.shared.engine.txns().locks().short_wait_count()
     }
@@ -403,7 +404,7 @@ impl Instance {
         timeout: Duration,
         check_for_interrupts: &mut dyn FnMut() -> PgResult<()>,
     ) -> PgResult<usize> {
-        /// How often to check for interrupts.
+        /// How often the wait for other sessions to exit checks for interrupts.
         const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
         let deadline = Instant::now() + timeout;
         loop {
@@ -442,7 +443,7 @@ impl Instance {
         counts
     }
 
-    /// The process id, user and memory of each session.
+    /// Returns the process ID, user and memory usage of each session.
     pub(crate) fn memory_usage(&self) -> Vec<(i32, Oid, memory::AccountUsage)> {
         let sessions = self.sessions.lock();
         let usage = |(pid, session): (&i32, &RegisteredSession)| {

@@ -29,7 +29,7 @@ pub(crate) struct LogContext {
     numbers: LineNumbers,
     statements: statements::State,
     logs_lock_waits: AtomicBool,
-    /// With `log_lock_waits`, the full query text if the activity row only has a truncated copy.
+    /// The full query text, if `log_lock_waits` is on and the activity row has only a truncated copy.
     long_text: Mutex<String>,
     /// A label that temporarily replaces the statement's command tag in log entries.
     phase: Mutex<Option<&'static str>>,

@@ -13,7 +13,7 @@ use redoubt_statement::settings::{Context, Parameter, Settings, Source};
 use redoubt_txn::{Backend, Isolation, LockMode, LockWait, Txn};
 use std::sync::Arc;
 
-/// A database through which the shared catalogs can be read before the session's own database is known.
+/// The OID of `template1`, through which the shared catalogs are read before the session's own database is known.
 const TEMPLATE1: Oid = 1;
 
 /// The user and database information found at login.

@@ -16,7 +16,7 @@ pub(crate) struct Notices {
     sink: OnceCell<NoticeSink>,
     /// Notices raised during session startup, before the client could receive them.
     early: RefCell<Vec<PgError>>,
-    /// Whether notices are still being queued in `early`.
+    /// Whether the session is still starting, so that notices are queued in `startup_notices`.
     pub is_starting: bool,
 }
 
@@ -44,7 +44,7 @@ impl Session {
         }
     }
 
-    /// Like [`Session::notice`], for a report whose position refers to `statement`.
+    /// Like [`Session::emit_notice`], for a report whose position refers to `statement`.
     pub(crate) fn notice_for_statement(&self, report: &PgError, statement: &str) {
         self.log(report, statement);
         let Some(outlet) = self.notices.sink.get() else { return };

@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 const CHANNEL_MAX_BYTES: usize = 63;
 /// The maximum length of a payload in bytes.
 const PAYLOAD_MAX_BYTES: usize = 7999;
-/// The queue is full at this size, or at a quarter of the memory limit.
+/// The size at which the notification queue is full. The limit is lower if a quarter of the memory limit is less.
 const QUEUE_MAX_BYTES: usize = 256 << 20;
 /// The memory charged to a session for each channel that it listens on.
 const LISTEN_BYTES: i64 = 350;
@@ -38,8 +38,8 @@ const BATCH_BYTES: usize = 32 << 10;
 /// The notification queue of a server.
 #[derive(Default)]
 pub(crate) struct Notifications {
-    /// Held from before a commit until its notifications are queued, so that they are queued in commit order. Must be
-    /// acquired before `queue`.
+    /// A lock held from before a commit until its notifications are queued, so that they are queued in commit order.
+    /// Must be acquired before `queue`.
     commit_order: Mutex<()>,
     queue: Mutex<Queue>,
     /// A copy of [`Queue::bytes`] that can be read without the lock.
@@ -238,8 +238,8 @@ impl Session {
         }
     }
 
-    /// Restores the session's channels after a move. It also receives the notifications that the instance has retained:
-    /// see [`Instance::retain_notifications`].
+    /// Makes a session that has moved to this instance listen on its channels again. It also receives the notifications
+    /// that were sent here before it arrived: see [`Instance::retain_notifications`].
     pub(crate) fn restore_channels(&self, channels: &[String]) {
         self.instance.notifications.with_queue(|queue| {
             for channel in channels {
@@ -282,7 +282,8 @@ impl Instance {
         self.notifications.with_queue(Queue::retain);
     }
 
-    /// Ends [`Instance::retain_notifications`], and frees the notifications that only those listeners would have read.
+    /// Stops retaining notifications for listeners that are moving here from another instance (see
+    /// [`Instance::retain_notifications`]). Frees the retained notifications that no current listener has left to read.
     pub fn release_notifications(&self) {
         self.notifications.with_queue(Queue::release);
     }
@@ -293,8 +294,8 @@ impl Instance {
         self.notifications.commit_order.try_lock().is_none()
     }
 
-    /// Fails if the instance is shutting down, because its listeners may already have moved. Called with `commit_order`
-    /// locked.
+    /// Fails if the instance is shutting down, because its listening sessions may already have moved to another
+    /// instance. Called with `commit_order_lock` held.
     pub(crate) fn check_accepts_notifications(&self) -> PgResult<()> {
         if self.is_stopping() {
             let message = "terminating connection due to administrator command";
@@ -305,7 +306,7 @@ impl Instance {
 }
 
 impl Notifications {
-    /// Acquires `commit_order`, waiting for any other transaction that is committing and queuing notifications.
+    /// Acquires `commit_order_lock`, waiting for any other transaction that is committing and queuing notifications.
     pub(crate) fn lock_commit_order(&self) -> MutexGuard<'_, ()> {
         self.commit_order.try_lock().unwrap_or_else(|| redoubt_buffer::blocking(|| self.commit_order.lock()))
     }

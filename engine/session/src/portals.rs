@@ -21,15 +21,16 @@ pub(crate) struct Portal {
     pub(crate) columns: Arc<[OutputColumn]>,
     /// The result formats requested by Bind, for a utility statement.
     pub(crate) formats: Box<[i16]>,
-    /// The savepoint depth at Bind. Rolling back to one of those savepoints closes the portal.
+    /// The number of open savepoints when the portal was bound. Rolling back to one of those savepoints closes the
+    /// portal.
     pub(crate) level: usize,
     pub(crate) state: PortalState,
     /// The snapshot taken at Bind, or after the first Execute the snapshot that the statement runs with.
     pub(crate) snapshot: Option<Snapshot>,
     /// The definitions of the statement's tables at Bind, if another statement has run before the first Execute.
     pub(crate) definitions: Option<TableDefinitions>,
-    /// The running statement while it is suspended. Under `redoubt.strict`, a query always has one while other
-    /// statements run.
+    /// The running statement, while the portal is suspended. Under `redoubt.strict`, a query is also started before any
+    /// other statement runs, and is kept here meanwhile.
     pub(crate) statement: Option<RunningStatement>,
     pub(crate) held_rows: Option<Box<HeldRows>>,
     /// The statement's name and formatted parameters, if they may be logged.
@@ -79,7 +80,7 @@ struct PortalTable {
     /// The unnamed portal. It is stored separately because nearly all portals are unnamed.
     unnamed: Option<Box<Portal>>,
     named: FxHashMap<String, Box<Portal>>,
-    /// The named portals that have been bound since the last [`Portals::visit`].
+    /// The names of the named portals that have been bound since the last [`Portals::visit_newly_bound`].
     unvisited: Vec<String>,
     /// An empty parameter vector left by the last unnamed portal, kept to reuse its allocation.
     spare_params: Vec<Datum>,
@@ -169,8 +170,8 @@ impl Portals {
         }
     }
 
-    /// Calls `visit` for the unnamed portal, and once for each named portal before its first Execute. `visit` must not
-    /// run user code.
+    /// Calls the closure for the unnamed portal, and once for each named portal before its first Execute. The closure
+    /// must not run user code.
     pub(crate) fn visit(&self, mut visit: impl FnMut(&mut Portal) -> PgResult<()>) -> PgResult<()> {
         let all = &mut *self.0.borrow_mut();
         while let Some(name) = all.unvisited.last() {

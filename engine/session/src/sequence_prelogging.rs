@@ -14,21 +14,23 @@ use redoubt_page::Lsn;
 use rustc_hash::FxHashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The number of a session's commits that wait for the log before it adds a sequence to the list. Occasional use
-/// therefore leaves no gap after a crash.
+/// How many of a session's commits must wait for the log because of `nextval` before the sequence is pre-logged. A
+/// pre-logged sequence skips values after a crash, so one that is used only occasionally is not pre-logged.
 const WAITS_BEFORE_LISTING: u8 = 2;
 
-/// Tracks a session's use of sequences that are not pre-logged, to decide when to add one to the list.
+/// Tracks a session's use of sequences that are not pre-logged, to decide when to start pre-logging one. Pre-logging
+/// reserves values in the log in advance, so that `nextval` need not wait for the log.
 #[derive(Default)]
 pub(crate) struct PreloggingCandidate {
-    /// The last such sequence that the session took a value from, and the `local_xid` of that transaction.
+    /// The last sequence that the session took a value from and that is not pre-logged, and the `local_xid` of that
+    /// transaction.
     pub(crate) last: Option<(Sequence, u32)>,
     waits: u8,
 }
 
 impl PreloggingCandidate {
-    /// Called at commit. Returns the sequence to add to the list, if any. A transaction that has written data is
-    /// ignored, since it waits for the log anyway.
+    /// Returns the sequence to start pre-logging, if any. Called at commit. A transaction that has written data is
+    /// ignored, because it waits for the log anyway.
     pub(crate) fn take(&mut self, local_xid: u32, has_written: bool) -> Option<Sequence> {
         let (sequence, _) =
             self.last.take().filter(|(_, taken_in)| *taken_in == local_xid && !has_written)?;
@@ -37,14 +39,15 @@ impl PreloggingCandidate {
     }
 }
 
-/// The writer's list of pre-logged sequences.
+/// The writer's list of pre-logged sequences. Their values are reserved in the log in advance, so that `nextval` rarely
+/// waits for the log.
 #[derive(Default)]
 pub(crate) struct PreloggedSequences {
     is_recovered: AtomicBool,
-    /// Locked while the list in the volume is changed.
+    /// The state of the list of pre-logged sequences. Locked while the copy of the list in the volume is changed.
     list: Mutex<List>,
-    /// Locked while page latches are held. A sequence is added after its list entry is in the log, and removed before
-    /// that entry is overwritten.
+    /// The current reservation of values for each pre-logged sequence. This lock is taken while page latches are held.
+    /// A sequence is added after its list entry is in the log, and removed before that entry is overwritten.
     reservations: Mutex<Reservations>,
 }
 
@@ -68,8 +71,8 @@ struct Reservation {
 }
 
 impl PreloggedSequences {
-    /// Skips the values that the previous writer may have handed out, unless that has already been done. A reader
-    /// defers this until its promotion.
+    /// Skips the pre-logged sequence values that the previous writer may have handed out, unless that has already been
+    /// done. A reader defers this until its promotion.
     pub(crate) fn recover(&self, engine: &Engine) -> PgResult<()> {
         if self.is_recovered.load(Ordering::Acquire) || engine.pool().is_replaying() {
             return Ok(());
@@ -92,8 +95,8 @@ impl PreloggedSequences {
         Ok(())
     }
 
-    /// Adds a sequence to the list, unless another session is changing the list. If the list is full, the oldest entry
-    /// is replaced.
+    /// Starts pre-logging a sequence, unless another session is changing the list of pre-logged sequences. If the list
+    /// is full, the oldest entry is replaced.
     pub(crate) fn add(&self, space: &Space, sequence: Sequence) -> PgResult<()> {
         let Some(mut list) = self.list.try_lock() else { return Ok(()) };
         if list.is_closed
@@ -112,8 +115,9 @@ impl PreloggedSequences {
         Ok(())
     }
 
-    /// Returns the number of the reservation that a change belongs to, if the sequence is in the list. Called with the
-    /// row's page latched. `taken_from` is the old row, or `None` if the new row was set explicitly.
+    /// Returns the ID of the reservation of values that a change to a sequence belongs to, or `None` if the sequence is
+    /// not pre-logged. Called with the row's page latched. `taken_from` is the old row, or `None` if the new row was
+    /// set explicitly.
     pub(crate) fn reserve(
         &self,
         sequence: Sequence,
@@ -132,8 +136,8 @@ impl PreloggedSequences {
         Some(reservation.number)
     }
 
-    /// Returns the LSN that must be durable before the change at `lsn`, which belongs to reservation `number`, can be
-    /// reported.
+    /// Returns the LSN that must be durable before a sequence value can be sent to the client. `lsn` is that of the
+    /// change to the sequence, and `number` is the ID of the reservation that it belongs to.
     pub(crate) fn required_lsn(&self, node: RelNode, number: u64, lsn: Lsn) -> Lsn {
         match self.reservations.lock().current.get_mut(&node) {
             Some(reservation) if reservation.number == number => *reservation.lsn.get_or_insert(lsn),
@@ -141,7 +145,7 @@ impl PreloggedSequences {
         }
     }
 
-    /// Empties the list permanently, so that a clean shutdown leaves no gaps.
+    /// Stops pre-logging all sequences permanently, so that a clean shutdown leaves no gaps in their values.
     pub(crate) fn close(&self, space: &Space) -> PgResult<()> {
         let mut list = self.list.lock();
         list.is_closed = true;
@@ -163,8 +167,8 @@ impl crate::Instance {
     }
 }
 
-/// Returns the last value reserved by a row. `log_cnt` includes no value beyond the sequence's bounds, so the sum fits
-/// even if the product overflows.
+/// Returns the last value that a sequence's row has reserved. Multiplying `log_cnt` by the increment may overflow, but
+/// the final sum is correct, because `log_cnt` includes no value beyond the sequence's bounds.
 fn last_reserved(sequence: Sequence, row: SequenceRow) -> i64 {
     row.last_value.wrapping_add(row.log_cnt.wrapping_mul(sequence.increment))
 }

@@ -38,19 +38,20 @@ pub struct SessionStart {
     pub system_user: Option<String>,
     /// The connection's TLS details, if it is encrypted.
     pub encryption: Option<EncryptionInfo>,
-    /// For internal sessions: connect even if the role has NOLOGIN or the database has ALLOW_CONNECTIONS off.
+    /// Whether to connect even if the role has NOLOGIN or the database has ALLOW_CONNECTIONS off. For internal
+    /// sessions.
     pub bypasses_login_checks: bool,
-    /// For internal sessions: ignore a `role` setting stored for the user or the database.
+    /// Whether to ignore a `role` setting stored for the user or the database. For internal sessions.
     pub ignores_role_setting: bool,
-    /// For background workers: the session does not count towards any CONNECTION LIMIT, and DROP DATABASE terminates
-    /// it.
+    /// Whether this is a background worker's session. It does not count towards any CONNECTION LIMIT, and DROP DATABASE
+    /// terminates it.
     pub is_background: bool,
     /// The process ID under which the connection has already been logged.
     pub logged_pid: Option<i32>,
 }
 
-/// The session of one connection. Only its connection drives it. It never waits for its own commits: its [`Client`]
-/// buffers the output until they are durable.
+/// The session of one client connection. It runs only when its connection calls it. It never waits for its own commits:
+/// its [`Client`] buffers the output until they are durable.
 pub struct Session {
     pub(crate) large_objects: RefCell<crate::functions::large_objects::Descriptors>,
     /// The last transaction that dropped or truncated something. It is allowed to commit on a full disk.
@@ -262,7 +263,7 @@ impl Session {
         self.registration.handle.clone()
     }
 
-    /// `client_encoding`.
+    /// Returns the session's `client_encoding`.
     #[inline]
     pub fn client_encoding(&self) -> redoubt_functions::Encoding {
         self.settings.borrow().client_encoding()
@@ -297,8 +298,9 @@ impl Session {
         (lsn > Lsn::ZERO).then_some(lsn)
     }
 
-    /// Whether the session's next transaction is likely to wait for a lock, and can be delayed by admission control
-    /// instead. That requires that no other session can be waiting for this one, and that no timeout could be exceeded.
+    /// Whether the session's next transaction should be delayed by admission control because it would probably wait for
+    /// a lock anyway. It is delayed only if no other session can be waiting for this one, and if no timeout could be
+    /// exceeded.
     #[inline]
     pub fn needs_admission(&self) -> bool {
         let timeouts = [Parameter::StatementTimeout, Parameter::LockTimeout, Parameter::TransactionTimeout];

@@ -20,7 +20,7 @@ pub struct SessionHandle(Arc<Shared>);
 
 struct Shared {
     interrupts: Arc<Interrupts>,
-    /// `client_connection_check_interval`. Zero disables the check.
+    /// The session's `client_connection_check_interval`. Zero disables the check.
     client_check_interval: Mutex<Duration>,
     terminated: AtomicBool,
     wait: WaitEventSlot,

@@ -39,15 +39,15 @@ pub struct MovedSession {
     #[serde(flatten)]
     login: MovedLogin,
     cancel_key: (i32, CancelSecret),
-    /// Each setting's name and value, and whether it came from SET. This field and the next two are only used if
-    /// `details` is absent.
+    /// Each setting's name and value, and whether it came from SET. Like `defaults` and `custom_names`, it is used only
+    /// if `details` is absent.
     settings: Vec<(String, String, bool)>,
-    /// Like `settings`, for Redoubt's and extensions' parameters that have not been set. Another release may not know
-    /// them.
+    /// The values of Redoubt's and extensions' parameters that the session has not set, in the same form as `settings`.
+    /// They are listed separately because another release may not know these parameters.
     #[serde(default)]
     defaults: Vec<(String, String, bool)>,
-    /// The names of the custom parameters among `settings`. Any user could set them, but a library on the next instance
-    /// may define them.
+    /// The names of the custom parameters among `settings`. They are marked because any user could set them here, but a
+    /// library on the next instance may define them.
     #[serde(default)]
     custom_names: Vec<String>,
     session_user: String,
@@ -66,7 +66,7 @@ pub struct MovedSession {
     details: Option<MovedDetails>,
 }
 
-/// Session state that release 0.5.0 and earlier do not send.
+/// Additional state of a session that moves to another instance. Release 0.5.0 and earlier do not send it.
 #[derive(Serialize, Deserialize)]
 struct MovedDetails {
     settings: MovedSettings,
@@ -93,7 +93,8 @@ impl MovedSession {
         !self.channels.is_empty()
     }
 
-    /// Whether the session holds advisory locks, and so needs advisory locks to be frozen on the target instance.
+    /// Whether the session holds advisory locks. If so, the instance that it moves to must grant none until the session
+    /// has reacquired them.
     pub fn holds_locks(&self) -> bool {
         !self.advisory_locks.is_empty()
     }
@@ -103,7 +104,7 @@ impl MovedSession {
         self.cancel_key.0
     }
 
-    /// See [`Session::name`].
+    /// Returns a name that identifies the session to an operator. See [`Session::name`].
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -131,8 +132,8 @@ impl Session {
         self.info.backend.lsn_for_migration().max(self.instance.last_asynchronous_commit())
     }
 
-    /// Releases the session's advisory locks and adds them to its exported state, once the instance is frozen. Returns
-    /// whether the session holds no other locks.
+    /// Releases the session's advisory locks and adds them to its exported state. Call this once the instance has
+    /// stopped granting advisory locks. Returns whether the session holds no other locks.
     pub fn export_locks(&self, moved: &mut MovedSession) -> bool {
         moved.advisory_locks = self.release_advisory_locks_for_move();
         !self.has_session_locks()

@@ -56,8 +56,9 @@ impl Instance {
         self.in_each_database(|session| ddl::clean_temporary_schemas(session.tx()))
     }
 
-    /// The alternative to [`Instance::drop_orphaned_temporary_objects`] for a server that cannot commit yet. The
-    /// objects remain until the next start, and their schemas are not assigned to any session.
+    /// Keeps the temporary schemas that a crash has left behind from being assigned to any session. Their objects
+    /// remain until the next start. A server that cannot commit yet calls this instead of
+    /// [`Instance::drop_orphaned_temporary_objects`].
     pub fn reserve_orphaned_temporary_schemas(self: &Arc<Self>) -> PgResult<()> {
         self.in_each_database(|session| session.tx().withhold_temporary_schemas())
     }

@@ -37,7 +37,8 @@ struct State {
 pub(crate) struct Timer {
     shared: Arc<Shared>,
     key: (Instant, u64),
-    /// The interrupt that the timer raises, or `None` if its action cannot be undone.
+    /// The interrupt that the timer raises, which is cleared if the timer is dropped. `None` if the timer's action
+    /// cannot be undone.
     raises: Option<(Arc<Interrupts>, Interrupt)>,
 }
 

@@ -422,7 +422,7 @@ impl Session {
 
     /// Executes CHECKPOINT. Redoubt has no checkpoints and nothing to flush, so this only checks the privilege.
     fn checkpoint(&self) -> PgResult<()> {
-        /// `pg_authid.oid` of `pg_checkpoint`.
+        /// The OID of the predefined role `pg_checkpoint`.
         const PG_CHECKPOINT: Oid = 4544;
         self.tx().ensure_transaction()?;
         if StatementScope::current(self.tx())?

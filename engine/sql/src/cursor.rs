@@ -36,9 +36,10 @@ pub(crate) struct Cursor<'t> {
     depth: usize,
     /// Maximum height of the subexpressions parsed so far within the current expression.
     pub(crate) height: usize,
-    /// Token index range of the most recently measured run of opening parentheses.
+    /// The token index range of the last sequence of consecutive opening parentheses that was counted, cached so that
+    /// it is scanned only once.
     paren_run: Cell<(usize, usize)>,
-    /// Byte offset and line number of the most recent `line_of` call.
+    /// The byte offset and line number from the most recent `line_number_at` call, from which the next call counts.
     last_line: Cell<(usize, u32)>,
     /// The error that stopped the lexer. It is reported when the parser reaches the end of the tokens.
     lexical_error: Option<PgError>,
@@ -252,7 +253,7 @@ impl<'t> Cursor<'t> {
 
     // Errors.
 
-    /// PostgreSQL's syntax error at the next token.
+    /// Fails with PostgreSQL's syntax error at the next token.
     pub(crate) fn unexpected<T>(&self) -> PgResult<T> {
         Err(self.syntax_error_nth(0))
     }
@@ -312,7 +313,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// A column or table name (gram.y's ColId).
+    /// Parses a column or table name (gram.y's ColId).
     pub(crate) fn col_id(&mut self) -> PgResult<Ident> {
         self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::ColumnName))
     }
@@ -332,7 +333,7 @@ impl<'t> Cursor<'t> {
         self.ident_if_allowed(|_| true)
     }
 
-    /// A function or type name (type_function_name).
+    /// Parses a function or type name (gram.y's type_function_name).
     pub(crate) fn type_function_name(&mut self) -> PgResult<Ident> {
         self.ident_if_allowed(|c| matches!(c, Category::Unreserved | Category::TypeOrFunction))
     }
@@ -342,7 +343,7 @@ impl<'t> Cursor<'t> {
         self.ident_if_allowed(|c| c != Category::Reserved)
     }
 
-    /// A column alias without AS (BareColLabel), if one is next.
+    /// Parses a column alias without AS, if one is next (gram.y's BareColLabel).
     pub(crate) fn bare_label(&mut self) -> Option<Ident> {
         let pos = self.pos();
         let name = match self.peek() {
@@ -356,7 +357,7 @@ impl<'t> Cursor<'t> {
         Some(Ident { name, pos })
     }
 
-    /// `a.b.c` (any_name, qualified_name).
+    /// Parses a dotted name such as `a.b.c` (gram.y's any_name).
     pub(crate) fn any_name(&mut self) -> PgResult<ObjectName> {
         let mut parts = vec![self.col_id()?];
         while self.eat_token(&Token::Period) {
@@ -365,7 +366,7 @@ impl<'t> Cursor<'t> {
         Ok(ObjectName { parts })
     }
 
-    /// A relation's name: at most three parts.
+    /// Parses a relation's name, which has at most three parts.
     pub(crate) fn qualified_name(&mut self) -> PgResult<ObjectName> {
         let name = self.any_name()?;
         if name.parts.len() > 3 {
@@ -433,7 +434,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// An integer constant that fits int4 (Iconst).
+    /// Parses an integer constant that fits in `int4` (gram.y's Iconst).
     pub(crate) fn integer(&mut self) -> PgResult<i32> {
         match self.peek() {
             Token::Number(n, _) => match n.parse() {
@@ -447,7 +448,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// An integer with an optional sign (SignedIconst).
+    /// Parses an integer with an optional sign (gram.y's SignedIconst).
     pub(crate) fn signed_integer(&mut self) -> PgResult<i32> {
         let negative = self.eat_token(&Token::Minus);
         if !negative {
@@ -457,7 +458,7 @@ impl<'t> Cursor<'t> {
         Ok(if negative { -value } else { value })
     }
 
-    /// A number of any size with an optional sign, as text (NumericOnly).
+    /// Parses a number of any size with an optional sign, and returns its text (gram.y's NumericOnly).
     pub(crate) fn numeric_only(&mut self) -> PgResult<String> {
         let negative = self.eat_token(&Token::Minus);
         if !negative {

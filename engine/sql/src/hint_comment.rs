@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub struct HintComment {
     /// The text between `/*+` and `*/`.
     pub text: String,
-    /// Whether only words, digits, commas and parentheses come before it in its statement.
+    /// Whether the comment is at the start of its statement, preceded only by words, digits, commas and parentheses.
     pub is_leading: bool,
 }
 
@@ -34,8 +34,8 @@ impl HintComment {
     }
 }
 
-/// Attaches to each statement its first hint comment, falling back to the leading hint of the whole text. The
-/// statements begin at byte `from`.
+/// Attaches to each statement its first hint comment. A statement without one gets the first statement's hint comment,
+/// if that is a leading one. The statements begin at byte `from` of `text`.
 #[cold]
 pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comments: &[Range<usize>]) {
     let (mut start, mut shared) = (from, None);
@@ -56,7 +56,7 @@ pub(crate) fn attach(statements: &mut [Statement], text: &str, from: usize, comm
 }
 
 impl StatementKind {
-    /// Whether it is a planned statement with a hint comment.
+    /// Whether the statement is one that gets planned and has a hint comment.
     pub fn has_hints(&self) -> bool {
         match self {
             StatementKind::Query(query) => query.hints.is_some(),

@@ -291,7 +291,8 @@ impl Lexer<'_> {
         }
     }
 
-    /// `$1`, `$$...$$`, `$tag$...$tag$`, or a lone `$` for the grammar to reject.
+    /// Lexes a token that starts with `$`: a parameter such as `$1`, a dollar-quoted string, or a lone `$`, which the
+    /// parser rejects.
     fn dollar_token(&mut self, start: usize) -> PgResult<()> {
         if self.peek(1).is_ascii_digit() {
             self.pos += 1;

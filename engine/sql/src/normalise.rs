@@ -8,17 +8,17 @@ use crate::hint_comment::HintComment;
 use crate::lexer::{bare_word, byte_range, lex};
 use sqlparser::tokenizer::Token;
 
-/// A statement split into its shape and its literals.
+/// A statement split into its literals and the remaining text, which is the plan cache's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NormalisedStatement {
-    /// The statement's tokens and hints, with each literal reduced to its kind. Statements with the same shape have the
-    /// same parse tree except for literal values.
+    /// The statement's tokens and hints, with each literal reduced to its kind. Statements for which this text is equal
+    /// have the same parse tree except for literal values.
     pub shape: String,
     /// The literals, in the order of the text.
     pub literals: Vec<LiteralToken>,
 }
 
-/// A number without its sign, or a plain string.
+/// A literal in a statement's text: a number without its sign, or a plain string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiteralToken {
     /// The literal's kind, which determines its type.
@@ -33,23 +33,23 @@ pub struct LiteralToken {
 /// The type of a literal, regardless of context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LiteralKind {
-    /// int4, with its value.
+    /// An integer that fits in `int4`.
     Int4(i32),
-    /// int8, with its value.
+    /// An integer that needs `int8`.
     Int8(i64),
-    /// numeric.
+    /// A number of type `numeric`.
     Numeric,
     /// A string, whose type depends on the context.
     String,
 }
 
-/// Maximum number of literals extracted. Any further literals remain part of the shape.
+/// The maximum number of literals extracted from a statement. Any further literals remain in its normalised text.
 const MAX_LITERALS: usize = u128::BITS as usize;
 /// Maximum statement length. Longer statements are not worth caching.
 const MAX_TEXT_BYTES: usize = 64 * 1024;
 
-/// Takes the literals out of a single SELECT, INSERT, UPDATE or DELETE. `None` for anything else, and for
-/// statements with parameters of their own.
+/// Extracts the literals from a single SELECT, INSERT, UPDATE or DELETE. Returns `None` for any other text, and for a
+/// statement that already has `$n` parameters.
 pub fn normalise(text: &str) -> Option<NormalisedStatement> {
     if text.len() > MAX_TEXT_BYTES {
         return None;

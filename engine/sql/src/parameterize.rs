@@ -117,8 +117,8 @@ impl Parameterizer<'_> {
         }
     }
 
-    /// Replaces literals in conditions, except constant ones: the planner must be able to drop the expressions they
-    /// guard, which might fail if evaluated.
+    /// Replaces the literals in conditions with parameters. Constant conditions are skipped, because the planner must
+    /// be able to fold them and drop the expressions that they guard, which might fail if evaluated.
     fn conditions<'e>(&mut self, exprs: impl IntoIterator<Item = &'e mut Expr>, mode: LiteralMode) {
         self.expr_list(exprs.into_iter().filter(|expr| !is_constant(expr)), mode);
     }

@@ -3,7 +3,7 @@
 use crate::tree::*;
 
 impl StatementKind {
-    /// The tag without a row count: `SELECT`, `CREATE TABLE`, ... The session adds the counts.
+    /// Returns the command tag without a row count, such as `SELECT` or `CREATE TABLE`. The session appends the count.
     pub fn tag(&self) -> String {
         match self {
             StatementKind::Query(_) => "SELECT".into(),

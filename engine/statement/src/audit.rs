@@ -35,7 +35,8 @@ pub(crate) struct AuditState {
 }
 
 impl AuditState {
-    /// Returns the last statement ID, for moving the session. The other state does not outlive a statement.
+    /// Returns the last audit statement ID, so that numbering continues when the session moves to another instance. The
+    /// rest of the audit state does not outlive a statement.
     pub(crate) fn export_for_move(&self) -> u64 {
         let AuditState { statement_id, stack: _, frames: _, substatements: _ } = self;
         *statement_id
@@ -56,7 +57,7 @@ struct Frame {
     text: Arc<str>,
     parameters: Cow<'static, str>,
     substatement_id: Option<u64>,
-    /// The class of a utility statement.
+    /// The audit class of the statement, if it is a utility statement.
     class: Option<AuditClass>,
     /// Whether the statement is a COPY of a table, which is logged through its plan.
     copies_table: bool,

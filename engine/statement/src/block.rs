@@ -9,40 +9,41 @@ use std::cell::Cell;
 /// The session's transaction block state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum State {
-    /// No transaction.
+    /// No transaction is in progress.
     #[default]
     Idle,
-    /// A transaction that ends with the query message (several statements in one message).
+    /// An implicit transaction is in progress. It covers the statements of one query message, and ends with that
+    /// message.
     Implicit,
-    /// Inside BEGIN ... COMMIT.
+    /// An explicit transaction block (BEGIN ... COMMIT) is in progress.
     Block,
-    /// Inside BEGIN ... COMMIT after an error. Only ending the block or rolling back to a savepoint is allowed.
+    /// An explicit transaction block has had an error. Only ending the block or rolling back to a savepoint is allowed.
     Failed,
 }
 
 /// A transaction control statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Control<'a> {
-    /// BEGIN, START TRANSACTION.
+    /// A BEGIN or START TRANSACTION statement.
     Begin {
         /// Whether the command was written as START TRANSACTION.
         start: bool,
     },
-    /// COMMIT, END.
+    /// A COMMIT or END statement.
     Commit {
-        /// AND CHAIN.
+        /// Whether AND CHAIN was specified.
         chain: bool,
     },
-    /// ROLLBACK, ABORT.
+    /// A ROLLBACK or ABORT statement.
     Rollback {
-        /// AND CHAIN.
+        /// Whether AND CHAIN was specified.
         chain: bool,
     },
-    /// SAVEPOINT.
+    /// A SAVEPOINT statement, with the savepoint's name.
     Savepoint(&'a str),
-    /// RELEASE.
+    /// A RELEASE SAVEPOINT statement, with the savepoint's name.
     Release(&'a str),
-    /// ROLLBACK TO.
+    /// A ROLLBACK TO SAVEPOINT statement, with the savepoint's name.
     RollbackTo(&'a str),
 }
 
@@ -90,7 +91,8 @@ pub struct Block {
     /// Whether the implicit transaction spans extended-protocol messages up to a Sync, rather than the statements of
     /// one query message.
     is_pipeline: bool,
-    /// Whether the running statement passed [`Block::check_outside_block`], and so must be committed on its own.
+    /// Whether the running statement cannot run in a transaction block (it called
+    /// [`TransactionBlock::check_outside_block`]), and so must be committed on its own.
     needs_commit: Cell<bool>,
 }
 

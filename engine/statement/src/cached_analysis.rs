@@ -54,8 +54,8 @@ struct AnalyzedStatement {
     evaluated_at_us: Option<i64>,
 }
 
-/// The time and settings under which a statement's constants were evaluated. When the session moves, the other instance
-/// needs them to reproduce the same values.
+/// The time and settings under which a prepared statement's constants, such as `'now'` and dates, were evaluated. When
+/// the session moves to another instance, that instance needs them to reproduce the same values.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct ConstantContext {
     dated_us: Option<i64>,
@@ -123,8 +123,9 @@ impl CachedAnalysis {
         }
     }
 
-    /// Returns the context of the last analysis, for moving the session. Returns `None` if a new analysis under the
-    /// `current` formats would give the constants the same values.
+    /// Returns the time and settings under which the statement's constants were last evaluated, so that the session can
+    /// move to another instance. Returns `None` if a new analysis under the `current` formats would give the constants
+    /// the same values.
     pub fn export_for_move(&self, current: &FormatSettings) -> Option<ConstantContext> {
         let CachedAnalysis { last, moved_formats } = self;
         let last = last.lock().clone();
@@ -148,7 +149,8 @@ impl CachedAnalysis {
         Self { last: Mutex::default(), moved_formats: Some(formats) }
     }
 
-    /// Analyzes a statement whose session moved here, reproducing the `context` of its original analysis.
+    /// Analyzes a prepared statement whose session moved here from another instance. Its constants are evaluated with
+    /// the original time and settings, given in `context`.
     ///
     /// # Errors
     /// Returns any error from analysis.

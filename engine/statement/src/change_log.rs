@@ -26,8 +26,8 @@ pub(crate) struct DescribedTables {
     checked: Option<(Xid, SubId, CommandId)>,
     has_slot: bool,
     needs_details: bool,
-    /// Whether any slot's plugin outputs materialized views. `pgoutput` does not, and a large refresh must not put its
-    /// slots at risk.
+    /// Whether any replication slot's plugin outputs materialized views. If none does, as with `pgoutput`, their rows
+    /// are not logged, so that a large refresh cannot put those slots at risk.
     needs_views: bool,
     catalogs: Option<CatalogState>,
     /// Each table's description, with the transaction that last logged it. `None` for a table that is not replicated.

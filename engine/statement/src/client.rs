@@ -25,13 +25,13 @@ pub struct OutputColumn {
     pub table_oid: Oid,
     /// Attribute number in that table, 0 if it is an expression.
     pub attribute: i16,
-    /// `pg_type.oid`.
+    /// The OID of the column's type.
     pub type_oid: Oid,
-    /// `pg_type.typlen`.
+    /// The size of the column's type in bytes, or a negative number for a variable-length type (`pg_type.typlen`).
     pub type_length: i16,
     /// Type modifier, -1 if none.
     pub typmod: i32,
-    /// How values are sent.
+    /// The format in which the column's values are sent: text or binary.
     pub format: Format,
 }
 
@@ -104,8 +104,8 @@ pub trait Client {
     fn copy_both(&mut self, _timeout: Option<Duration>) -> PgResult<()> {
         Err(PgError::unsupported("replication without a connection"))
     }
-    /// Sends the buffered output, then behaves like [`Client::read_copy`], but returns as interrupted after the
-    /// timeout.
+    /// Sends the buffered output, then waits for COPY data from the client and appends it to `data`. Returns
+    /// `Interrupted` if the timeout expires first.
     fn exchange_copy(&mut self, data: &mut Vec<u8>, _timeout: Duration) -> PgResult<CopyData> {
         self.read_copy(data)
     }

@@ -29,7 +29,7 @@ struct ResolvedRole {
 #[derive(Debug, Default)]
 pub(crate) struct ResolvedRoles {
     by_name: FxHashMap<Arc<str>, ResolvedRole>,
-    /// The values of `session_authorization` and `role` that were last applied to the session's users.
+    /// The values of `session_authorization` and `role` from which the session user and the current user were last set.
     applied: Option<(String, String)>,
     /// The current user that results from the applied settings.
     current: Option<Oid>,
@@ -68,8 +68,9 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Like [`Transaction::authorize_role_change`], for a function's SET clause. The end of the call restores the user
-    /// given by the settings, so the caller must be that user.
+    /// Checks that a function's SET clause may set `role` or `session_authorization` to `name`. When the call ends, the
+    /// current user is restored from the settings, so the change is only allowed if the calling user is the one that
+    /// the settings specify.
     pub(crate) fn authorize_role_change_for_call(self, parameter: Parameter, name: &str) -> PgResult<()> {
         if self.state.roles.borrow().current.unwrap_or(self.session_info.login_oid)
             != self.session_info.user_oid()
@@ -142,7 +143,8 @@ impl Transaction<'_> {
         Ok(ResolvedRole { oid: row.oid, superuser: row.rolsuper })
     }
 
-    /// Updates the session's users to match the role settings, after those were changed or rolled back.
+    /// Updates the session user and the current user to match the settings `session_authorization` and `role`, after
+    /// those were changed or rolled back.
     pub fn apply_role(self) {
         let mut roles = self.state.roles.borrow_mut();
         let (session_user, role) = {
@@ -204,7 +206,7 @@ impl Transaction<'_> {
         result
     }
 
-    /// How many calls of [`Transaction::as_owner`] are running.
+    /// Returns the number of nested calls of [`Transaction::run_as_owner`] that are running.
     pub fn owner_depth(self) -> u32 {
         self.state.definer_depth.get()
     }
@@ -218,7 +220,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// The row of a role that must exist.
+    /// Returns the `pg_authid` row of a role that must exist.
     pub fn role_row(self, scope: &StatementScope<'_>, oid: Oid) -> PgResult<Arc<PgAuthid>> {
         let row = scope.catalog().role_by_oid(oid)?;
         row.ok_or_else(|| PgError::internal(format!("cache lookup failed for role {oid}")))

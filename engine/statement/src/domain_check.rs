@@ -28,10 +28,10 @@ struct CachedDomain {
 struct DomainConstraints {
     not_null: bool,
     names: Vec<Arc<str>>,
-    /// The functions that the conditions call.
+    /// The functions that the domain's CHECK conditions call.
     functions: Vec<Oid>,
-    /// The compiled conditions, one per name. They are taken out during evaluation, because a condition may use the
-    /// same domain recursively.
+    /// The compiled CHECK conditions, one per constraint name. This is `None` while they are being evaluated, because a
+    /// condition may use the same domain recursively.
     checks: Option<Vec<RowEvaluator>>,
 }
 

@@ -32,7 +32,7 @@ pub struct StatementEnv<'a> {
     pub scope: &'a StatementScope<'a>,
     /// Information about the server, the database and the user.
     pub session_info: &'a SessionInfo,
-    /// The catalogs.
+    /// The view of the catalogs that the statement's functions use.
     pub catalog: CatalogView<'a>,
     /// The search path.
     pub path: &'a [Oid],

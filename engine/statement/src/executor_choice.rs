@@ -22,9 +22,9 @@ pub use redoubt_columnar::{
 /// The source of a statement that is being planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOrigin {
-    /// The client. `redoubt.executor` determines which executor runs the statement.
+    /// The client sent the statement. `redoubt.executor` determines which executor runs it.
     Client,
-    /// The server itself. The row executor always runs the statement, and row security policies do not apply.
+    /// The server generated the statement. The row executor always runs it, and row security policies do not apply.
     Server,
 }
 
@@ -56,7 +56,8 @@ impl SharedState {
 }
 
 impl Transaction<'_> {
-    /// Returns a DataFusion executor if the plan has offloaded parts. Most plans have none, and skip the setup.
+    /// Returns a DataFusion executor if parts of the plan are offloaded to DataFusion. Most plans have no such parts,
+    /// and skip the setup.
     pub fn datafusion_for(self, plan: &Plan) -> Option<DataFusion> {
         plan.offloaded().next()?;
         let mut executor = self.datafusion();

@@ -9,8 +9,8 @@ use redoubt_exec::{ForeignChange, ForeignProgress, ForeignRead};
 use redoubt_functions::{CallContext, Datum, Oid, ScalarFn, SrfFn};
 use std::any::Any;
 
-/// All callbacks into the upper layers. `Any` lets the implementer's own functions downcast to it; lower crates cannot
-/// name its type.
+/// All callbacks from a statement into the layers above this crate. `Any` lets functions in those layers downcast to
+/// the implementing type, which lower crates cannot name.
 pub trait Host: Any + Connection + Functions + TransactionControl {}
 
 /// Callbacks for the connection on which a statement runs.
@@ -19,7 +19,7 @@ pub trait Connection {
     fn notice(&self, report: PgError);
     /// Logs a report that the client must not see.
     fn log(&self, report: &PgError);
-    /// The text that the client has sent.
+    /// Returns the query text that the client sent most recently.
     fn sent_text(&self) -> String;
     /// Returns a statement's query identifier, and its text with constants replaced by parameters.
     fn normalized_statement(&self, text: &str) -> Option<(i64, String)>;
@@ -30,7 +30,7 @@ pub trait Connection {
     /// Called when a transaction begins on a reader. Waits for the writer's commits to arrive, if the session's
     /// settings require that.
     fn catch_up(&self) -> PgResult<()>;
-    /// The connections of `postgres_fdw` and `dblink`.
+    /// Returns the session's connections to other servers, which `postgres_fdw` and `dblink` use.
     fn foreign_connections(&self) -> &dyn Any;
     /// Called before a subscription is created, altered or dropped.
     fn before_subscription_change(&self, subscription: Oid, stops_worker: bool);
@@ -38,7 +38,8 @@ pub trait Connection {
     fn has_cursors(&self) -> bool;
     /// Whether `pg_stat_statements` counts the statements of routines.
     fn counts_nested(&self) -> bool;
-    /// Counts a nested statement that returned or changed `rows` rows.
+    /// Records a statement of a routine in `pg_stat_statements`. `rows` is the number of rows that it returned or
+    /// changed.
     fn count_nested(&self, text: &str, rows: u64, spent: &crate::nested_usage::StatementUsage);
 }
 

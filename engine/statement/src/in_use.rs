@@ -15,9 +15,10 @@ use std::sync::Arc;
 /// reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatementOwner {
-    /// The client, a portal or a cursor. All DDL is rejected.
+    /// The client, a portal or a cursor started the statement. All DDL on the tables that it reads is rejected.
     Client,
-    /// A routine or a command. Unless `redoubt.strict` is on, only DDL that replaces or drops storage is rejected.
+    /// A routine or a utility command started the statement. Unless `redoubt.strict` is on, DDL on the tables that it
+    /// reads is rejected only if it replaces or drops their storage.
     Nested,
 }
 
@@ -30,12 +31,14 @@ pub(crate) struct RunningStatements {
     /// The running statements, sorted by number.
     running: Vec<Entry>,
     started: u64,
-    /// The level of the outermost subtransaction in which a statement was dropped unfinished without having written
-    /// anything.
+    /// The nesting level of the outermost subtransaction in which a statement that wrote nothing was abandoned, that
+    /// is, dropped without being finished or aborted.
     dropped_query: Option<usize>,
-    /// Like `dropped_query`, for statements that may have written.
+    /// The nesting level of the outermost subtransaction in which a statement that may have written was abandoned, that
+    /// is, dropped without being finished or aborted.
     dropped_change: Option<usize>,
-    /// Whether any statement of this transaction has had a non-empty `narrowed` list.
+    /// Whether a partition was added, shrinking the range of a default partition, while any statement of this
+    /// transaction was running.
     has_narrowed: bool,
 }
 
@@ -82,7 +85,7 @@ impl RunningStatements {
     }
 }
 
-/// A statement's handle to its entry in the registry.
+/// A running statement's handle to its entry in the session's registry of running statements.
 pub(crate) struct Registration {
     state: State,
     /// The statement's sequence number. Later statements have higher numbers.
@@ -204,8 +207,8 @@ impl Transaction<'_> {
         levels.for_each(|own| *own = (*own).min(level - 1));
     }
 
-    /// Treats the statements dropped by a failing routine as aborted, if they wrote nothing. The planner ignores some
-    /// errors during constant folding, so a rollback may not follow.
+    /// Treats the statements that a failing routine left unfinished as aborted, if they wrote nothing. Normally a
+    /// rollback does this, but the planner ignores some errors during constant folding, so a rollback may not follow.
     pub fn abort_dropped_queries(self) {
         self.state.running.lock().dropped_query = None;
     }

@@ -40,11 +40,12 @@ impl InliningInfo {
     }
 }
 
-/// Inlines a query's function calls, then plans it with `plan`.
+/// Inlines a query's function calls, then plans it with `plan`. If planning fails, it is retried with set-returning
+/// functions left as calls.
 ///
 /// An inlined body is planned with its arguments, so planning can fail in an expression that no row would reach.
-/// Earlier releases inlined fewer set-returning functions and could run such statements. So if planning fails, it is
-/// retried with those functions left as calls.
+/// Earlier releases inlined fewer set-returning functions and could run such statements, and the retry keeps them
+/// working.
 pub(crate) fn plan_inlined(
     env: &StatementEnv<'_>,
     query: Query,
@@ -210,8 +211,8 @@ impl<'a, 'e> Inliner<'a, 'e> {
         self.inline_scalar_call(node)
     }
 
-    /// Whether an index, partition key, constraint or statistics object uses the function. Those are matched by the
-    /// function call, so it must not be inlined.
+    /// Whether an index, partition key, constraint or statistics object uses the function. The planner matches the
+    /// expressions of those objects against the function call, so the call must not be inlined.
     fn is_used_in_table_definition(&self, function: Oid) -> PgResult<bool> {
         let key = [Datum::Oid(PgProc::CATALOG.oid), Datum::Oid(function)];
         let users = self.env.catalog.probe::<PgDepend>(DEPEND_REFERENCE, &key)?;

@@ -54,8 +54,7 @@ impl Transaction<'_> {
 }
 
 impl StatementScope<'_> {
-    /// Returns the copies of a foreign key in partitions whose detach is pending. See
-    /// [`Relations::keys_of_pending_partitions`].
+    /// Returns the copies of a foreign key in partitions whose detach is pending.
     pub(crate) fn keys_in_detaching_partitions(&self, key: &ForeignKey) -> PgResult<Vec<Arc<ForeignKey>>> {
         let (mut parents, mut copies) = (vec![key.table], Vec::new());
         while let Some(parent) = parents.pop() {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 pub struct StatementUsage {
     /// Time in the executor.
     pub time: Duration,
-    /// Block accesses and redo generated.
+    /// The statement's block accesses, and the amount of redo log that it generated.
     pub usage: Usage,
     /// Time in the planner, if the plan was newly built.
     pub planning: Option<Duration>,

@@ -15,21 +15,26 @@ use redoubt_plan::partition::JSONB_HASH_FUNCTIONS;
 use redoubt_version::is_built_in;
 use std::collections::BTreeSet;
 
-/// A migration of stored data. Its discriminant is its bit number in [`Register::Migrations`].
+/// A migration of data that an earlier release stored. Its discriminant is its bit number in the control register
+/// `Migrations`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migration {
-    /// Up to format 3, definitions were stored as SQL, and keys retained the trailing spaces of `bpchar` domains in
-    /// arrays and rows.
+    /// Migrates definitions and index keys from volume formats up to 3. Those stored definitions as SQL text, and their
+    /// keys retained the trailing spaces of `bpchar` domains in arrays and rows.
     BoundDefinitions = 0,
-    /// Up to format 4, hash partitioning of `jsonb` used a different hash function from PostgreSQL's.
+    /// Migrates tables that are hash-partitioned on `jsonb`. Volume formats up to 4 used a different hash function from
+    /// PostgreSQL's.
     JsonbPartitions = 1,
-    /// Up to format 4, hash indexes on `jsonb` also hashed an empty array or object differently from PostgreSQL.
+    /// Migrates hash indexes on `jsonb`. Volume formats up to 4 hashed an empty array or object differently from
+    /// PostgreSQL.
     JsonbHashes = 2,
-    /// Up to format 4, the key of an `oidvector` included its lower bound.
+    /// Migrates index keys of type `oidvector`. In volume formats up to 4, such a key included the vector's lower
+    /// bound.
     OidvectorKeys = 3,
-    /// Up to format 4, `pg_rewrite` did not record the origins of view columns.
+    /// Migrates view definitions. In volume formats up to 4, `pg_rewrite` did not record which table column each view
+    /// column comes from.
     ViewOrigins = 4,
-    /// Up to format 5, TOAST tables had no columns and no index.
+    /// Migrates TOAST tables. In volume formats up to 5, they had no columns and no index.
     ToastIndexes = 5,
 }
 

@@ -152,7 +152,7 @@ impl StatementScope<'_> {
         self.heap_in(relation.node, relation)
     }
 
-    /// Creates a new, empty heap for a table, which keeps its old one until [`Ddl::adopt_storage`].
+    /// Creates a new, empty heap for a table, which keeps its old one until [`Ddl::switch_to_storage`].
     ///
     /// # Errors
     /// Fails if a page cannot be written.
@@ -170,7 +170,8 @@ impl StatementScope<'_> {
         Ok(self.heap_in(table.node, table)?.nblocks())
     }
 
-    /// Like [`StatementScope::blocks_of`], for the table's TOASTed values.
+    /// Returns the number of blocks that hold a table's TOASTed values. Like [`StatementScope::table_block_count`],
+    /// this takes no lock.
     ///
     /// # Errors
     /// Fails if a page cannot be read.

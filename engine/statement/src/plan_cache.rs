@@ -34,7 +34,8 @@ use std::sync::Arc;
 pub struct PlanConditions {
     catalogs: Dependencies,
     path: Vec<Oid>,
-    /// The format settings. The identity of this `Arc` represents all settings (`settings/derived.rs`).
+    /// The format settings at planning time. A change to the session's settings replaces this `Arc`, so comparing its
+    /// address shows whether the settings are unchanged (`settings/derived.rs`).
     formats: Arc<FormatSettings>,
     /// The snapshot's LSN, if it is older than the catalogs. Such a snapshot may be unable to use some indexes, and may
     /// see partitions that later ones do not, so its plans are valid for no other snapshot.
@@ -51,7 +52,7 @@ impl PlanConditions {
         Some(PlanConditions::with_dependencies(scope, Dependencies::on_all(scope.initial_catalog().state()?)))
     }
 
-    /// Like [`PlanConditions::current`], but depends only on the recorded lookups.
+    /// Returns the current conditions, with a dependency on only those catalog lookups that `recording` captured.
     pub fn recorded(scope: &StatementScope<'_>, recording: Recording<'_>) -> Option<PlanConditions> {
         Some(PlanConditions::with_dependencies(scope, recording.finish()?))
     }
@@ -87,7 +88,7 @@ fn snapshot_before(scope: &StatementScope<'_>, catalogs: &Dependencies) -> Optio
 /// A plan, with the conditions under which it is valid.
 pub struct CachedPlan {
     conditions: PlanConditions,
-    /// The plan.
+    /// The planned statement that is cached.
     pub planned: PlannedStatement,
     checked: Mutex<Option<CheckedAccess>>,
     execution: Arc<Mutex<ExecutionSlot>>,
@@ -202,8 +203,9 @@ impl<'s> Transaction<'s> {
         Ok(self.revalidate_in(cached, &mut look()?, look)?.then(|| cached.planned.clone()))
     }
 
-    /// Validates a plan in `scope` and locks its tables. Returns whether it is still valid. The scope is replaced if a
-    /// lock is new and the log has advanced, since the previous lock holder may have changed the table.
+    /// Validates a cached plan in `scope` and locks its tables. Returns whether it is still valid. If a lock is newly
+    /// acquired and the log has advanced, the scope is replaced with a fresh one, since the previous lock holder may
+    /// have changed the table.
     pub fn revalidate_in(
         self,
         cached: &CachedPlan,
@@ -245,7 +247,7 @@ impl<'s> Transaction<'s> {
     }
 
     /// Like [`Transaction::plan_for_cache`], in a scope with a different search path or snapshot from the session's.
-    /// The entry is not marked as [`CachedPlan::prepared`].
+    /// The entry is not marked as a prepared statement's (see [`CachedPlan::for_prepared_statement`]).
     pub fn plan_for_cache_in(
         self,
         look: impl Fn() -> PgResult<StatementScope<'s>>,

@@ -432,7 +432,7 @@ impl StatementScope<'_> {
             || self.catalog().has_privileges_of(facts.user_oid(), PG_READ_ALL_SETTINGS)?)
     }
 
-    /// Like [`StatementScope::may_examine`], but takes a parameter name and fails instead of returning false.
+    /// Checks that the current role may read the named parameter. See [`StatementScope::may_read_parameter`].
     ///
     /// # Errors
     /// `42501` if the role may not read the parameter.

@@ -40,8 +40,9 @@ impl Transaction<'_> {
         result
     }
 
-    /// Rejects an action whose effect would outlast the security-restricted operation. It may be allowed in the owner's
-    /// own session, where it cannot escalate privileges.
+    /// Rejects an action, inside a security-restricted operation, whose effect on the session would outlast that
+    /// operation. The action may be allowed if the table's owner requested the operation, since it then cannot escalate
+    /// privileges.
     ///
     /// # Errors
     /// `42501` if the action is rejected.

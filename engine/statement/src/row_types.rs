@@ -1,8 +1,8 @@
 //! Handles row types that a statement uses without naming their relations.
 //!
 //! A routine that waits for a schema migration returns rows with the new columns, which its caller would interpret with
-//! the old ones. So the caller waits first. It does not retain the lock, because two calls of a function that locks or
-//! truncates the table would then deadlock.
+//! the old ones. The calling statement therefore waits for the migration first, by briefly locking the relation. It
+//! does not retain the lock, because two calls of a function that locks or truncates the table would then deadlock.
 
 use crate::scope::StatementScope;
 use crate::transaction::Transaction;
@@ -60,7 +60,7 @@ impl StatementScope<'_> {
         Ok(relations)
     }
 
-    /// The row types that these types are or contain.
+    /// Returns the row types that these types are or contain.
     pub fn row_types_in(&self, mut types: Vec<Oid>) -> PgResult<RowTypes> {
         let (catalog, mut seen, mut relations) = (self.catalog(), Vec::new(), Vec::new());
         while let Some(oid) = types.pop() {
@@ -80,7 +80,8 @@ impl StatementScope<'_> {
         Ok(relations)
     }
 
-    /// Like [`Transaction::await_row_types`]. Returns whether the caller needs a new scope.
+    /// Waits for transactions that may be changing the columns of these relations (see
+    /// [`Transaction::wait_for_row_type_changes`]). Returns whether the caller needs a new scope.
     pub fn await_row_types(&self, relations: &[Oid]) -> PgResult<bool> {
         let mut is_outdated = self.tx.await_row_types(relations)?;
         if relations.is_empty() || self.initial_catalog().state().is_some() {
@@ -122,8 +123,8 @@ impl Transaction<'_> {
         Ok(has_waited)
     }
 
-    /// Whether another open transaction has added or dropped a column of the relation. That takes an EXCLUSIVE lock on
-    /// the row type.
+    /// Whether another open transaction has added or dropped a column of the relation. Such a transaction holds an
+    /// EXCLUSIVE lock on the relation's row type.
     fn has_pending_column_change(self, relation: Oid) -> PgResult<bool> {
         let scope = StatementScope::latest(self)?;
         let Some(relation) = scope.catalog().relation_by_oid(relation)? else { return Ok(true) };

@@ -83,7 +83,8 @@ impl RelationLock {
     }
 }
 
-/// The maximum number of times that a plan may become stale before its locks are acquired.
+/// The maximum number of times that a statement is planned again because its plan became stale while its locks were
+/// being acquired.
 const MAX_REPLANS: usize = 100;
 
 impl<'s> Transaction<'s> {
@@ -159,7 +160,8 @@ impl<'s> Transaction<'s> {
         Err(PgError::internal("the catalogs change faster than the statement can be planned"))
     }
 
-    /// Calls `make` to analyze and plan, and records in the result whether that read the current time.
+    /// Calls `make` to analyze and plan a statement, and records in the result whether analysis read the current time,
+    /// as it does for a constant such as `date 'today'`.
     pub(crate) fn tracking_relative_times(
         self,
         make: impl FnOnce() -> PgResult<PlannedStatement>,

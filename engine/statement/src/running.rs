@@ -67,7 +67,8 @@ impl StatementScope<'_> {
 }
 
 impl Transaction<'_> {
-    /// Like [`StatementScope::start`], but always creates a new execution.
+    /// Starts a plan whose tables are locked. Unlike [`StatementScope::start_plan`], this always creates new executor
+    /// state instead of reusing that of an earlier run.
     pub fn start_new(self, plan: &Arc<Plan>, params: &[Datum], owner: StatementOwner) -> RunningStatement {
         RunningStatement::new(self, Box::new(Execution::new(plan.clone(), params)), owner)
     }
@@ -158,7 +159,7 @@ impl RunningStatement {
         self.execution.measurements()
     }
 
-    /// Fetches the next [`row`](Self::row), and returns whether there was one.
+    /// Fetches the next row, which [`current_row`](Self::current_row) then returns. Returns whether there was one.
     ///
     /// # Errors
     /// Fails if execution fails. The statement is then aborted.
@@ -256,8 +257,8 @@ impl RunningStatement {
         Ok(rows)
     }
 
-    /// Ends a statement that has no work left, and so needs no scope: a query, or one whose changes are complete. Any
-    /// other statement is treated as dropped.
+    /// Ends a statement that has no work left, and so needs no scope: a query, or a statement whose changes are
+    /// complete. Any other statement is treated as abandoned, as if it had been dropped unfinished.
     pub fn close(mut self) {
         if !self.has_pending_changes() {
             self.registration.complete();

@@ -26,8 +26,9 @@ pub const PG_TEMP: &str = "pg_temp";
 pub struct StatementScope<'a> {
     /// The transaction that the statement belongs to.
     pub tx: Transaction<'a>,
-    /// The current catalogs, at any isolation level, since an older state combined with the transaction's own changes
-    /// would be inconsistent. They are refreshed after each relation lock.
+    /// The store for reading the latest committed catalogs, which is refreshed after each relation lock. It is the
+    /// latest state at every isolation level, because an older state combined with the transaction's own catalog
+    /// changes would be inconsistent.
     store: PageStore<'a>,
     /// The catalogs as they were when the scope was created. A running plan's functions use these, as the plan does.
     initial_store: PageStore<'a>,
@@ -58,7 +59,7 @@ pub struct StatementScope<'a> {
 enum CreationSchema {
     Nowhere,
     Schema(Oid),
-    /// `pg_temp`, which may not exist yet.
+    /// The session's temporary schema (`pg_temp`), which may not exist yet.
     Temporary,
 }
 
@@ -306,7 +307,8 @@ impl<'a> StatementScope<'a> {
         }
     }
 
-    /// Swaps the recorded calls with `calls`. Used for a statement that is fetched in a series of scopes.
+    /// Swaps the scope's list of called SQL functions with `calls`. This lets a statement keep the list when its rows
+    /// are fetched in a series of scopes.
     pub fn swap_calls(&self, calls: &mut Vec<(Oid, Oid)>) {
         std::mem::swap(&mut *self.called.borrow_mut(), calls);
     }

@@ -17,7 +17,7 @@ pub struct SessionInfo {
     pub shared: Arc<SharedState>,
     /// The engine's transaction manager, with a reference count for this session.
     pub txns: redoubt_txn::TxnManager,
-    /// The transaction layer's view of the connection.
+    /// The connection's per-backend state in the transaction manager.
     pub backend: Arc<Backend>,
     /// `pg_database.oid` of the database.
     pub database: Oid,

@@ -43,21 +43,21 @@ use value::Value;
 pub enum Source {
     /// The built-in default.
     Default,
-    /// `postgresql.conf`.
+    /// The value was set in `postgresql.conf`.
     ConfigurationFile,
-    /// The server's command line.
+    /// The value was set on the server's command line.
     CommandLine,
-    /// ALTER ROLE ALL SET.
+    /// The value was set by ALTER ROLE ALL SET.
     Global,
-    /// ALTER DATABASE ... SET.
+    /// The value was set by ALTER DATABASE ... SET.
     Database,
-    /// ALTER ROLE ... SET.
+    /// The value was set by ALTER ROLE ... SET.
     User,
-    /// ALTER ROLE ... IN DATABASE ... SET.
+    /// The value was set by ALTER ROLE ... IN DATABASE ... SET.
     DatabaseUser,
-    /// The connection's startup packet.
+    /// The value was set in the connection's startup packet.
     Client,
-    /// A SET command in the session.
+    /// The value was set by a SET command in the session.
     Session,
 }
 
@@ -112,7 +112,8 @@ pub struct Settings {
     /// The search path last reported to the client, if known.
     reported_path: Option<String>,
     ignored: Vec<String>,
-    /// The cached derived settings for recent combinations of values, most recent first.
+    /// A cache of the format settings and search path that were derived from recently used combinations of parameter
+    /// values, most recent first.
     combinations: Vec<Arc<derived::ValueCombination>>,
 }
 
@@ -178,8 +179,8 @@ impl Settings {
         if parameter == Parameter::SharedPreloadLibraries { self.check_placeholders() } else { Ok(()) }
     }
 
-    /// Like [`Settings::set_base`], for a value in a client's startup packet. The client needs the same privileges as
-    /// for SET.
+    /// Sets a parameter's base value, which RESET restores, from a client's startup packet. The client needs the same
+    /// privileges as for SET.
     ///
     /// # Errors
     /// `42501` or `55P02` if the client may not set the parameter, `42704` for an unknown name, `22023` for an invalid
@@ -277,8 +278,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Checks that a value may be stored for a parameter. A library's parameter is checked as a real one, since the
-    /// library may be preloaded by the time the value is used.
+    /// Checks that a value may be stored for a parameter. A parameter of a library that is not preloaded is checked as
+    /// if it were, since the library may be preloaded by the time the value is used.
     ///
     /// # Errors
     /// `42704` for an unknown name, or an error if the parameter cannot be set now or by this user.
@@ -543,7 +544,7 @@ mod tests {
         assert_eq!(work_mem(&settings), "4MB");
     }
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// Checks that invalid assignments fail with the same errors as in PostgreSQL 15.18.
     #[test]
     fn invalid_assignments_are_rejected() {
         let check = |name: &str, text: &str, superuser: bool, expect: &str| {
@@ -565,7 +566,7 @@ mod tests {
         check("search_path", "a,,b", false, "22023 invalid value for parameter \"search_path\": \"a,,b\"");
     }
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// Checks that time zone names are canonicalized as in PostgreSQL 15.18.
     #[test]
     fn time_zone_names_are_canonicalized() {
         let check = |text: &str, expect: &str| {

@@ -18,7 +18,8 @@ use redoubt_functions::{Attribute, Oid};
 use redoubt_sql::tree as ast;
 use std::sync::Arc;
 
-/// The search path of canonical SQL.
+/// The search path for printing definitions as SQL. It contains only `pg_catalog`, so all other names are
+/// schema-qualified.
 const PATH: &[Oid] = &[PG_CATALOG];
 
 /// Returns the table description against which expressions on the table are analyzed.
@@ -54,14 +55,15 @@ pub fn copied_expression(text: &str, table: Oid) -> PgResult<ast::Expr> {
     Ok(raw)
 }
 
-/// Converts a table's stored expression to canonical SQL.
+/// Converts a table's stored expression to SQL that does not depend on the session: names outside `pg_catalog` are
+/// qualified, and constants are printed with the default settings.
 pub fn as_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     canonical_sql(scope, &read_expression(scope, text, table)?, Some(&shape_of(table)))
 }
 
 /// Returns a form in which the stored expressions of two tables can be compared, regardless of their attribute numbers.
-/// It is round-tripped through SQL, because that moves some casts, and one of the two may have come from SQL: from a
-/// dump, or from an older format.
+/// The expression is converted to SQL and parsed again first. That moves some casts, and the other expression may have
+/// been through the same conversion, in a dump or in an older volume format.
 pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) -> PgResult<Arc<str>> {
     let sql = as_sql(scope, text, table)?;
     match as_sql(scope, &sql, table) {
@@ -73,7 +75,8 @@ pub fn comparable_sql(scope: &StatementScope<'_>, text: &str, table: &Relation) 
     }
 }
 
-/// Converts an expression to canonical SQL.
+/// Converts an expression to SQL that does not depend on the session: names outside `pg_catalog` are qualified, and
+/// constants are printed with the default settings.
 pub fn canonical_sql(
     scope: &StatementScope<'_>,
     expr: &Expr,

@@ -108,9 +108,9 @@ impl Definition {
         })
     }
 
-    /// Whether a plan built for this definition is still correct for `now`. Dropped columns are harmless, and so are
-    /// new ones unless the plan stores rows. A plan finds new storage when it runs, but a query's snapshot may see no
-    /// rows there.
+    /// Whether a plan built for this table definition is still correct for the definition `now`. Dropped columns are
+    /// harmless, and so are new ones unless the plan stores rows. If the table has new storage, the plan finds it when
+    /// it runs, but a query is not compatible because its snapshot may see no rows there.
     fn is_compatible_with(&self, now: &Definition, stores_rows: bool, is_query: bool) -> bool {
         self.attachments == now.attachments
             && (!is_query || self.storage == now.storage)

@@ -56,7 +56,7 @@ impl TemporaryNumbers {
 }
 
 impl TemporaryState {
-    /// The schema's name, if the session has used it.
+    /// Returns the name of the session's temporary schema, if the session has used it.
     #[inline]
     pub fn schema_name(&self) -> Option<Arc<str>> {
         self.schema.borrow().as_ref().map(|(_, name)| name.clone())

@@ -21,7 +21,7 @@ use redoubt_sql::tree::DmlStatement;
 use redoubt_sql::{LiteralKind, LiteralParam, LiteralToken, NormalisedStatement};
 use redoubt_version::is_built_in;
 
-/// `interval(interval, integer)`, the cast to an interval with a type modifier.
+/// The OID of the function `interval(interval, integer)`, which casts to an interval with a type modifier.
 const INTERVAL_WITH_FIELDS: Oid = 1200;
 
 /// A plan, the scope to run it in, and the values of its parameters.
@@ -29,14 +29,15 @@ type TextPlan<'s> = (PlannedStatement, StatementScope<'s>, Vec<Datum>);
 
 #[derive(Default)]
 pub(crate) struct TextCache {
-    /// For each shape, a bit mask of the literals that become parameters. `None` if the shape has been seen only once.
+    /// For each normalized statement text (the text without its literals), a bit mask of the literals that become
+    /// parameters. `None` if the text has been seen only once.
     shapes: BoundedTextMap<Option<u128>>,
-    /// The plans, keyed by shape and by the literals that do not become parameters.
+    /// The plans, keyed by normalized statement text and by the literals that do not become parameters.
     plans: BoundedTextMap<TextPlanState>,
 }
 
 enum TextPlanState {
-    /// Seen only once. Most statements never recur.
+    /// The statement has been seen only once, so no plan is cached yet. Most statements never recur.
     SeenOnce,
     Planned(Box<ParameterizedPlan>),
     /// The statement cannot be planned with parameters while these conditions hold.

@@ -4,7 +4,7 @@ use rustc_hash::FxHashMap;
 
 /// The maximum number of cached statements.
 const MAX_STATEMENTS: usize = 256;
-/// Longer texts are not cached. They are usually lists of values, and do not recur.
+/// The maximum length of a statement text that is cached. Longer texts are usually lists of values, and do not recur.
 const MAX_TEXT_BYTES: usize = 16 * 1024;
 
 /// A bounded map from statement text to a value. Entries that have not been used recently are evicted.

@@ -69,12 +69,14 @@ pub struct StatementState {
     pub(crate) is_restricted_for_other_owner: Cell<bool>,
     /// Whether a stored definition is being recreated from its SQL.
     pub is_recreating: Cell<bool>,
-    /// The call depth at which plans are being built that will not be run, if any.
+    /// The function call depth at which plans are being built that will not be run, if any. Such plans may write even
+    /// in a READ ONLY transaction.
     pub(crate) plan_only_depth: Cell<Option<u32>>,
     /// `Some` while notices are suppressed, during trial planning or a rebuild after eviction. The value is whether a
     /// notice has been suppressed.
     pub(crate) suppressed_notice: Cell<Option<bool>>,
-    /// Set when a function reads session state other than the format settings. See [`crate::cached_analysis`].
+    /// Whether a function has read session state other than the format settings. If that happens during analysis, the
+    /// query tree cannot be rebuilt identically, so it is not evicted. See [`crate::cached_analysis`].
     pub(crate) has_read_session: Cell<bool>,
     /// The nesting depth of running function calls.
     pub call_depth: Cell<u32>,
@@ -212,8 +214,8 @@ impl<'s> Transaction<'s> {
         self.txn.get().expect("a statement runs inside a transaction")
     }
 
-    /// Like [`Transaction::txn`], for callers that may take the transaction's first snapshot. A serializable
-    /// transaction receives its modes at that point.
+    /// Returns the underlying transaction, for callers that may take its first snapshot. Before that snapshot, a
+    /// serializable transaction is given its READ ONLY and DEFERRABLE modes and its predicate lock limits.
     pub fn txn_for_snapshot(self) -> &'s Txn {
         let (txn, settings) = (self.txn(), self.settings);
         if txn.isolation() == Isolation::Serializable && !txn.has_read() {

@@ -40,8 +40,8 @@ pub struct TriggerState {
 type Event = (&'static str, Vec<Vec<Datum>>);
 
 impl TriggerState {
-    /// Fails if deferred events are pending, which prevents a move to another instance. The other state is either a
-    /// cache or ends with the transaction.
+    /// Fails if deferred trigger events are pending, which prevents the session from moving to another instance. The
+    /// other trigger state is either a cache or ends with the transaction.
     pub(crate) fn check_may_move(&self) -> Result<(), &'static str> {
         let TriggerState { deferred, conditions: _, rules: _, depth: _, event: _ } = self;
         if deferred.borrow().is_empty() { Ok(()) } else { Err("deferred triggers") }
@@ -52,7 +52,7 @@ impl TriggerState {
 pub struct TriggerData<'a> {
     /// The scope for the call. It sees the current catalogs, but its snapshot and search path may be older.
     pub scope: &'a StatementScope<'a>,
-    /// The trigger.
+    /// The `pg_trigger` row of the trigger that fired.
     pub trigger: &'a PgTrigger,
     /// The table that the trigger is on.
     pub table: &'a Relation,
@@ -183,8 +183,8 @@ impl Transaction<'_> {
     }
 }
 
-/// Expands virtual columns in a WHEN condition. A condition sees the values of virtual columns and of the stored ones
-/// that it names, even where the trigger function does not.
+/// Replaces the virtual generated columns in a WHEN condition with their expressions. A condition sees the values of
+/// virtual columns, and of the stored generated columns that it names, even where the trigger function does not.
 fn expand_virtual_columns(
     scope: &StatementScope<'_>,
     condition: &mut Expr,
@@ -224,7 +224,7 @@ fn row_datum(table: &Relation, values: Option<&[Datum]>) -> Datum {
     Datum::Record(Arc::new(RecordValue { type_oid, desc, fields: values.into() }))
 }
 
-/// The names of a condition's row parameters. The last two contain the system columns of the first two.
+/// The names of a WHEN condition's row parameters. The last two hold the system columns of the first two.
 pub const ROWS: &[&str] = &["old", "new", "old", "new"];
 
 fn row_types(table: &Relation) -> Vec<Oid> {

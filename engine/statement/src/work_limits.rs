@@ -54,8 +54,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// Returns the limit for result files. Release 0.5.0 kept results in memory, so the limit must allow anything that
-    /// would have fit there.
+    /// Returns the size limit for the temporary files that store query results. Release 0.5.0 kept results in memory,
+    /// so the limit must allow anything that would have fit there.
     #[cold]
     fn result_file_bytes(self, temp_file_bytes: u64, memory_bytes: u64) -> Option<u64> {
         (!self.rejects(Leniency::StoredRowsBeyondFileLimit)).then_some(temp_file_bytes.max(memory_bytes))

@@ -17,7 +17,7 @@ pub(crate) enum HeldResource {
     FastPathLocks,
 }
 
-/// One word of each bitmap, covering 64 backends.
+/// One 64-bit word of each of the two bitmaps that track which backends may hold snapshots or fast-path locks.
 #[derive(Default)]
 pub(crate) struct ActiveWords([AtomicU64; 2]);
 
@@ -30,7 +30,8 @@ impl ActiveWords {
     }
 }
 
-/// A handle to one backend's bit in each bitmap. The default value belongs to no bitmap.
+/// A handle to one backend's bit in the bitmaps of backends that may hold snapshots or fast-path locks. The default
+/// value belongs to no bitmap.
 #[derive(Default)]
 pub(crate) struct ActiveBits {
     words: Arc<ActiveWords>,
@@ -42,8 +43,9 @@ impl ActiveBits {
         Self { words, mask: 1 << (place % WORD_BACKENDS) }
     }
 
-    /// Sets the backend's bit. Either a concurrent scan sees the bit, or the caller's later reads see everything that
-    /// the scanner read or wrote before its scan.
+    /// Marks the backend as possibly holding `resource`. A memory fence orders this against a concurrent scan of the
+    /// bitmap: either the scan sees the bit, or the caller's later reads see everything that the scanning thread read
+    /// or wrote before its scan.
     #[inline]
     pub(crate) fn set(&self, holding: HeldResource) {
         let word = &self.words.0[holding as usize];

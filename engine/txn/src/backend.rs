@@ -20,7 +20,8 @@ use crate::locks::{HeldLocks, LastWait, LockTag, WaitLog, WaitLogging};
 use crate::rowlocks::OwnedTiles;
 use crate::xid::Xid;
 
-/// After a lock wait, a connection is expected to wait again for this many transactions.
+/// The number of transactions after a lock wait during which a connection counts as having waited recently, and so is
+/// expected to wait again.
 const CONTENDED_TRANSACTIONS: u32 = 16;
 
 /// Identifies a connection. The ID is reused after the connection has ended.
@@ -52,7 +53,8 @@ pub struct Backend {
     /// The `local_xid` of the transaction that last waited for a lock, or 0 if none has.
     pub(crate) last_waiting_local_xid: AtomicU32,
     pub(crate) temporary_commits: crate::temporary_commits::TemporaryCommits,
-    /// See [`Backend::acknowledged_lsn`].
+    /// The LSN up to which further output promises the client that the log is durable; see
+    /// [`Backend::record_acknowledged_lsn`].
     acknowledged: AtomicU64,
     /// The LSN of the last non-transactional change; see [`Backend::record_permanent_change`].
     permanent_change_lsn: AtomicU64,
@@ -68,9 +70,10 @@ pub struct Backend {
     pub(crate) granted: AtomicBool,
     pub(crate) wait: Mutex<LastWait>,
     pub(crate) row_locks: Mutex<OwnedTiles>,
-    /// The effects that the next commit must report to read replicas.
+    /// The exclusive locks and catalog changes that the next commit must report to read replicas.
     pub(crate) effects: Mutex<CommitEffects>,
-    /// See [`crate::Txn::logs_changes`].
+    /// Whether the current transaction writes its changes to the change log for logical replication; see
+    /// [`crate::Txn::logs_changes`].
     pub(crate) logs_changes: AtomicBool,
     pub(crate) changes: Mutex<Option<crate::changes::PendingChanges>>,
     origin: Mutex<CommitOrigin>,
@@ -180,13 +183,14 @@ impl Backend {
         kept
     }
 
-    /// Returns the highest LSN passed to [`Backend::acknowledge`].
+    /// Returns the LSN up to which further output promises the client that the log is durable. This is the highest LSN
+    /// passed to [`Backend::record_acknowledged_lsn`].
     #[inline]
     pub fn acknowledged_lsn(&self) -> Lsn {
         Lsn::new(self.acknowledged.load(Ordering::Relaxed))
     }
 
-    /// Records that any further output promises the client that the log is durable up to `lsn`.
+    /// Records that any further output to the client implies that the log is durable up to `lsn`.
     #[inline]
     pub fn acknowledge(&self, lsn: Lsn) {
         if lsn > self.acknowledged_lsn() {
@@ -208,7 +212,8 @@ impl Backend {
 
     /// Returns the LSN up to which the log must be durable before the session migrates to another instance.
     ///
-    /// The pattern names every field, so that adding a field forces a decision; see `engine/session/src/session_move.rs`.
+    /// The body destructures every field of the backend, so that a new field does not compile until its handling in a
+    /// migration is decided; see `engine/session/src/session_move.rs`.
     pub fn lsn_for_migration(&self) -> Lsn {
         let Self {
             acknowledged,
@@ -305,7 +310,7 @@ impl std::fmt::Debug for Backend {
 #[derive(Default)]
 pub(crate) struct Backends {
     slots: RwLock<Vec<Option<Arc<Backend>>>>,
-    /// The bitmaps of active backends. This lock is taken after `slots`.
+    /// The bitmaps of the backends that may hold snapshots or fast-path locks. This lock is taken after `slots`.
     active: RwLock<Vec<Arc<ActiveWords>>>,
 }
 

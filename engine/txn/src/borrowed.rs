@@ -1,8 +1,8 @@
 //! Borrowed snapshots, which let a read replica run part of another instance's query under that instance's snapshot.
 //!
-//! A borrowed snapshot does not hold back the horizon, because the writer retains row versions for the instance that
-//! took it. If the writer stops doing so for that instance, the replication stream reports it before any record that
-//! removes a version.
+//! A borrowed snapshot does not hold back the removal of row versions, because the writer already retains them for the
+//! instance that took the snapshot. If the writer stops retaining them, it reports that in the replication stream
+//! before any record that removes a version.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,18 +15,19 @@ use crate::manager::TxnManager;
 use crate::snapshot::{Snapshot, SnapshotData};
 use crate::xid::{CommandId, Xid};
 
-/// The backend ID for borrowed snapshots, which never owns a transaction.
+/// The backend ID used for snapshots borrowed from another instance. No transaction ever has this backend ID.
 const BORROWED_SNAPSHOT_BACKEND: BackendId = BackendId::new(u32::MAX - 2);
 
 impl TxnManager {
-    /// Prevents borrowing snapshots below `lsn` from now on, because the pages may lack their row versions, or the
-    /// transaction table may lack the LSNs of later commits.
+    /// Sets the lowest LSN at which this instance can still use another instance's snapshot. For an older snapshot, row
+    /// versions may have been removed from the pages, or the transaction table may no longer have the LSNs of the
+    /// commits that it must not see.
     pub fn set_min_borrowable_lsn(&self, lsn: Lsn) {
         self.inner.min_borrowable_lsn.fetch_max(lsn.get(), Ordering::SeqCst);
     }
 
-    /// Returns a snapshot that sees the same commits as the one with this `lsn` and `xmin`. Data read through it is
-    /// valid only if [`Snapshot::check_borrowed`] succeeds afterwards.
+    /// Reconstructs another instance's snapshot from its `lsn` and `xmin`. Data read through it is valid only if
+    /// [`Snapshot::check_borrowed_is_valid`] succeeds afterwards.
     ///
     /// # Errors
     /// `72000` if this instance has not replayed that far, or no longer has the state for that point.
@@ -56,10 +57,11 @@ impl TxnManager {
 }
 
 impl Snapshot {
-    /// Checks that a borrowed snapshot has been valid so far.
+    /// Checks that a snapshot borrowed from another instance has not become too old, so that the data read through it
+    /// so far is valid.
     ///
     /// # Errors
-    /// `72000` if it has not.
+    /// `72000` if it is too old.
     pub fn check_borrowed(&self) -> PgResult<()> {
         let from = self.shared.txns.min_borrowable_lsn.load(Ordering::SeqCst);
         if self.lsn().get() < from { Err(snapshot_too_old_error()) } else { Ok(()) }

@@ -36,10 +36,11 @@ const FRAME_BYTES: usize = 20;
 
 pub(crate) struct ChangeLog {
     space: Arc<Space>,
-    /// Whether any slot exists. Each transaction checks this once, when it is assigned its ID.
+    /// Whether any replication slot exists. Each transaction checks this once, when it is assigned its ID.
     is_enabled: AtomicBool,
     limit_pages: AtomicU64,
-    /// Held across a logged commit, so that the log is in commit LSN order.
+    /// The state of the change log. A commit holds this lock while it is logged, so that the log is in commit LSN
+    /// order.
     state: Mutex<State>,
 }
 
@@ -50,7 +51,8 @@ struct State {
     state_store: ReplicationStateStore,
     slots: BTreeMap<String, slots::Slot>,
     origins: BTreeMap<u32, origins::OriginProgress>,
-    /// The first page of each running transaction that has fragments in the ring.
+    /// For each running transaction that has already written some of its changes to the log, the first page that holds
+    /// them.
     running_first_pages: BTreeMap<Xid, u64>,
     last_commit: Lsn,
 }
@@ -69,7 +71,8 @@ pub(crate) struct PendingChanges {
     buffer: Vec<u8>,
 }
 
-/// A position between two commits, and the first page on which later commits may have fragments.
+/// A read position between two commits in the change log, together with the first page that may hold changes of later
+/// commits.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Cursor {
     place: ChangeLogPosition,
@@ -77,14 +80,16 @@ struct Cursor {
 }
 
 impl Txn {
-    /// Whether this transaction logs its changes, which it does if any database had a slot when it was assigned its ID.
+    /// Whether this transaction writes its changes to the change log. It does if any database had a replication slot
+    /// when the transaction was assigned its ID.
     #[inline]
     pub fn logs_changes(&self) -> bool {
         self.backend().logs_changes.load(Ordering::Relaxed)
     }
 
-    /// Logs a change that takes effect if `by`, this transaction or one of its subtransactions, commits. Returns the
-    /// change's LSN, which is that of the last record that this thread appended.
+    /// Adds a change to the change log. It takes effect if `xid`, which is this transaction or one of its
+    /// subtransactions, commits. Returns the change's LSN, which is that of the last redo record that this thread
+    /// appended.
     ///
     /// # Errors
     /// An error from the volume, or `54000` for a change of 4 GB or more.
@@ -99,8 +104,11 @@ impl Txn {
         Ok(lsn)
     }
 
-    /// Like [`Txn::log_change`], but guarantees a higher LSN than the transaction's previous event. Clients that resume
-    /// within a transaction skip all events at the last LSN that they saw, and COPY writes many rows with one record.
+    /// Like [`Txn::log_change`], for a change that clients see as an event. Guarantees that it has a higher LSN than
+    /// the transaction's previous event.
+    ///
+    /// Events could otherwise share an LSN, since COPY writes many rows with one redo record. A client that resumes
+    /// within a transaction skips all events at the last LSN that it saw, and so would lose some.
     ///
     /// # Errors
     /// Same as [`Txn::log_change`].
@@ -118,7 +126,8 @@ impl Txn {
 }
 
 impl TxnManager {
-    /// Limits the size of the change log. Slots that need pages overwritten because of the limit are invalidated.
+    /// Limits the size of the change log. When the limit causes pages to be overwritten, the replication slots that
+    /// still need those pages are invalidated.
     pub fn limit_change_log(&self, bytes: Option<u64>) {
         self.inner
             .changes
@@ -227,7 +236,8 @@ impl ChangeLog {
         }
     }
 
-    /// Writes a transaction's buffered changes to the ring. Other transactions may commit between two fragments.
+    /// Writes a running transaction's buffered changes to the pages of the change log, as one or more fragments. Other
+    /// transactions may commit between two fragments.
     pub(crate) fn spill(&self, xid: Xid, pending: &mut PendingChanges) -> PgResult<()> {
         let (mut done, mut result) = (0, Ok(()));
         while result.is_ok() && done < pending.buffer.len() {
@@ -258,9 +268,11 @@ impl ChangeLog {
         Ok(bytes)
     }
 
-    /// Calls `append` to add the commit's item to the log, in a mini-transaction of at least two records. This ensures
-    /// that the LSN reported to clients, and the one after it, are at or below the commit's LSN and above every earlier
-    /// [`LogEnd`].
+    /// Adds a commit and its remaining buffered changes to the change log. `append` must write the commit's item in a
+    /// mini-transaction of at least two records.
+    ///
+    /// Two records use two LSNs. That keeps both the LSN reported to clients and the next LSN at or below the commit
+    /// record's LSN, and above every earlier [`LogEnd`].
     pub(crate) fn commit(
         &self,
         xid: Xid,
@@ -285,7 +297,7 @@ impl ChangeLog {
         Ok(state.last_commit)
     }
 
-    /// Returns an LSN such that every commit that is not yet in the ring will have a higher one.
+    /// Returns an LSN such that every commit that is not yet in the change log will have a higher one.
     fn complete_up_to_lsn(&self, state: &State) -> Lsn {
         state.last_commit.max(self.space.pool().vdl())
     }
@@ -316,7 +328,7 @@ impl State {
         self.ring.as_ref().expect("the ring is made before the first slot")
     }
 
-    /// Returns a cursor at the end of the ring, treating `xid` as already committed.
+    /// Returns a cursor at the end of the change log, treating `xid` as already committed.
     fn end_cursor_excluding(&self, xid: Xid) -> Cursor {
         let (place, others) = (
             self.ring().end(),

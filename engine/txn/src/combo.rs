@@ -14,9 +14,9 @@ use crate::xid::CommandId;
 /// The command ID stored in a row version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowCommand {
-    /// The `cmin`, the `cmax`, or the index of a pair of both.
+    /// The `cmin` or the `cmax`, or a combo command ID, which is the index of a (`cmin`, `cmax`) pair.
     pub number: u32,
-    /// Whether `number` is the index of a pair.
+    /// Whether `number` is a combo command ID, the index of a (`cmin`, `cmax`) pair.
     pub is_combo: bool,
 }
 
@@ -63,13 +63,16 @@ impl ComboCommands {
         carried.is_combo && self.bound.load(Ordering::Relaxed) <= command.get().into()
     }
 
-    /// Looks up a pair. It is missing only if the transaction ended after its state was checked. A thread that is still
-    /// reading for a cancelled statement can see that, but its result is discarded.
+    /// Returns the (`cmin`, `cmax`) pair for a combo command ID.
+    ///
+    /// The pair is missing only if the transaction ended after the caller checked its state. That can happen only to a
+    /// thread that is still reading for a cancelled statement, whose result is discarded, so a dummy pair is returned.
     fn pair(&self, number: u32) -> CommandPair {
         self.table.lock().pairs.get(number as usize).copied().unwrap_or((CommandId::MAX, CommandId::MAX))
     }
 
-    /// Returns the combo command ID for a version inserted by `made` and deleted or updated by `ended`.
+    /// Returns the combo command ID for a row version inserted by command `cmin` and deleted or updated by command
+    /// `cmax`.
     pub(crate) fn combine(&self, made: CommandId, ended: CommandId) -> RowCommand {
         let mut known = self.table.lock();
         let next = u32::try_from(known.pairs.len()).expect("memory ends before numbers do");

@@ -6,11 +6,11 @@ use redoubt_page::{Op, Page, PatchTarget, RecordRef};
 
 use crate::manager::now_us;
 
-/// The interval within which frequent changes share one time mark.
+/// The minimum interval between the time marks (log records of the current time) that [`mark_time_coarsely`] writes.
 const SHARED_MARK_US: u64 = 100_000;
 
-/// Logs a time mark. Call this before a non-transactional change, so that a restore to an earlier time stops before the
-/// change.
+/// Logs a time mark, which is a record of the current time. Call this before a non-transactional change, so that a
+/// restore to an earlier time stops before the change.
 ///
 /// # Errors
 /// Returns any error from the volume.
@@ -48,7 +48,7 @@ pub fn commit_time_us(record: &RecordRef<'_>) -> Option<i64> {
     }
 }
 
-/// The time of the last commit on a page, if it is a status page.
+/// Returns the time of the last commit recorded on a page, if it is a transaction status page.
 pub fn last_commit_time_us(page: &Page) -> Option<i64> {
     let is_status = page.is_initialised() && page.kind() == kinds::TRANSACTION_STATUS;
     is_status.then(|| page.special().first_chunk().copied().map(i64::from_le_bytes))?

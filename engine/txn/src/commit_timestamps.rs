@@ -23,20 +23,21 @@ const HEADER: RelKey = RelKey { node: COMMIT_TIMESTAMPS_NODE, fork: Fork::Overfl
 /// The size of an entry: a time and an origin. An all-zero entry is empty.
 const ENTRY_BYTES: usize = 12;
 const XIDS_PER_PAGE: u64 = 672;
-/// The offset of the entries. A page starts with its first transaction ID, because pages are reused after trimming.
+/// The offset of the entries on a commit timestamp page. They are preceded by the page's first transaction ID, which is
+/// stored because pages are reused after trimming.
 const ENTRIES_OFFSET: usize = 8;
 const SPECIAL_BYTES: usize = ENTRIES_OFFSET + XIDS_PER_PAGE as usize * ENTRY_BYTES;
 
-/// Offsets in the header, which holds the period's first transaction ID (0 while tracking is off), its first block, and
-/// the last commit.
+/// The offset, in the header page, of the first block used since tracking was turned on. It follows the first tracked
+/// transaction ID (0 while tracking is off), and precedes the last commit.
 const FIRST_BLOCK_OFFSET: usize = 8;
 const LAST_XID_OFFSET: usize = 12;
 const LAST_ENTRY_OFFSET: usize = 20;
 const HEADER_BYTES: usize = LAST_ENTRY_OFFSET + ENTRY_BYTES;
 
-/// An upper bound on the encoded size of a patch, excluding its data.
+/// An upper bound on the encoded size of a `PatchBytes` redo operation, excluding its data.
 const PATCH_OVERHEAD_BYTES: usize = 8;
-/// The maximum number of pages that one call trims.
+/// The maximum number of pages that one call of [`TxnManager::trim_commit_timestamps`] frees.
 const TRIM_BATCH: BlockNo = 256;
 
 /// The commit time and replication origin of a transaction.
@@ -44,14 +45,14 @@ const TRIM_BATCH: BlockNo = 256;
 pub struct CommitTimestamp {
     /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
-    /// The replication origin or the subscription; 0 for a local transaction.
+    /// The ID of the replication origin or subscription that the transaction came from, or 0 for a local transaction.
     pub origin: u32,
 }
 
 /// The origin of a session's transactions, if it applies changes from another server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitOrigin {
-    /// The replication origin or the subscription; 0 for none.
+    /// The ID of the replication origin or subscription, or 0 for none.
     pub id: u32,
     /// The commit time at the origin, which is recorded instead of the local time.
     pub time_us: Option<i64>,
@@ -60,13 +61,13 @@ pub struct CommitOrigin {
 /// The range of commits that have timestamps, on a volume with tracking enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrackedCommits {
-    /// No transaction with a lower ID has a timestamp.
+    /// The lowest transaction ID that may have a commit timestamp.
     pub oldest: Xid,
     /// The last commit in the order of the log. It may not be durable yet.
     pub last: Option<(Xid, CommitTimestamp)>,
 }
 
-/// The writer's state while tracking is on.
+/// The state that the writer needs to record commit timestamps, while `track_commit_timestamp` is on.
 pub(crate) struct TimestampTracker {
     period: Period,
     header: PinnedPage,
@@ -92,9 +93,9 @@ struct Period {
 }
 
 impl TxnManager {
-    /// Configures tracking on a new writer, before its sessions start. With `Some(n)`, commits get timestamps, which
-    /// are retained for `n` transaction IDs. With `None` they get none, and the stored timestamps are discarded. Only
-    /// the first call has an effect.
+    /// Turns commit timestamp tracking on or off for a new writer, before its sessions start. With `Some(n)`, commits
+    /// get timestamps, which are retained for `n` transaction IDs. With `None` they get none, and the stored timestamps
+    /// are discarded. Only the first call has an effect.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -129,8 +130,8 @@ impl TxnManager {
         Ok(Some(TrackedCommits { oldest, last }))
     }
 
-    /// Returns a transaction's commit timestamp, if it committed in the current period and the timestamp is still
-    /// retained.
+    /// Returns a transaction's commit timestamp, if it committed after tracking was last turned on and the timestamp is
+    /// still retained.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -186,7 +187,8 @@ impl TxnManager {
 }
 
 impl TimestampTracker {
-    /// Continues the `stored` period, or starts a new one at `next_xid`.
+    /// Creates the tracker. It continues `stored_period` if tracking was already on, and otherwise starts tracking at
+    /// `next_xid`.
     fn open(space: &Space, stored: Option<Period>, next_xid: Xid, retained_xids: u64) -> PgResult<Self> {
         let open = |key| space.relation(key)?.map_or_else(|| space.create_relation(key, 0), Ok);
         let (entries, header) = (open(ENTRIES)?, open(HEADER)?);
@@ -201,9 +203,11 @@ impl TimestampTracker {
         Ok(Self { period, header, entries, retained_xids, extension_lock: Mutex::new(()) })
     }
 
-    /// Prepares the timestamps for a commit of `xids` (sorted, starting with the top-level transaction).
-    /// Subtransactions may span more pages than a mini-transaction can hold, so all pages but the first are written
-    /// now. Returns `None` for a transaction older than the period.
+    /// Prepares the timestamps for a commit of `xids` (sorted, starting with the top-level transaction). Returns `None`
+    /// if the transaction began before tracking was turned on.
+    ///
+    /// The entries of the subtransactions may span more pages than the commit's mini-transaction can hold, so all pages
+    /// but the first are written now.
     pub(crate) fn prepare<'a>(
         &'a self,
         space: &Space,
@@ -250,7 +254,8 @@ impl TimestampTracker {
 }
 
 impl PendingTimestamp<'_> {
-    /// The number of pages that this adds to the mini-transaction: the header and one page of entries.
+    /// The number of pages that writing the timestamp adds to the commit's mini-transaction: the header and one page of
+    /// entries.
     pub(crate) const PAGES: usize = 2;
 
     pub(crate) fn max_bytes(&self) -> usize {
@@ -271,13 +276,14 @@ impl PendingTimestamp<'_> {
 }
 
 impl Period {
-    /// Returns the block that holds the entry for `xid`, or `None` if `xid` is outside the period.
+    /// Returns the block that holds the commit timestamp of `xid`, or `None` if `xid` is outside this tracking period.
     fn block_for_xid(self, xid: Xid) -> Option<BlockNo> {
         let pages = BlockNo::try_from(xid.get().checked_sub(self.first_xid)? / XIDS_PER_PAGE).ok()?;
         self.first_block.checked_add(pages)
     }
 
-    /// Returns the offset in the special area of the entry for `xid`, which must be in the period.
+    /// Returns the offset in the special area of the commit timestamp of `xid`, which must be within this tracking
+    /// period.
     fn entry_offset(self, xid: Xid) -> usize {
         ENTRIES_OFFSET + ((xid.get() - self.first_xid) % XIDS_PER_PAGE) as usize * ENTRY_BYTES
     }
@@ -315,7 +321,8 @@ impl CommitTimestamp {
 
 type LastCommit = Option<(Xid, CommitTimestamp)>;
 
-/// Reads the current period and the last commit. Returns `None` while tracking is off.
+/// Reads the header page, which records where commit timestamp tracking started, and the last commit. Returns `None`
+/// while tracking is off.
 fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     let Some(relation) = space.relation(HEADER)?.filter(|relation| relation.nblocks() > 0) else {
         return Ok(None);
@@ -332,7 +339,7 @@ fn read_header(space: &Space) -> PgResult<Option<(Period, LastCommit)>> {
     Ok((period.first_xid != 0).then_some((period, last)))
 }
 
-/// Writes the header to start a period, or to end one if `period` is `None`.
+/// Writes the header page to record that commit timestamp tracking starts, or that it ends if `period` is `None`.
 fn write_header(space: &Space, header: &PinnedPage, period: Option<Period>) -> PgResult<()> {
     let mut special = [0; HEADER_BYTES];
     if let Some(Period { first_xid, first_block }) = period {

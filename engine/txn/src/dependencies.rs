@@ -7,13 +7,15 @@ use redoubt_buffer::Lsn;
 
 use crate::backend::Backend;
 
-/// The commit LSNs that a connection depends on. The corresponding methods of [`Backend`] explain each.
+/// The LSNs of the possibly non-durable commits that a connection depends on. They determine which of its snapshots and
+/// responses must wait for durability.
 #[derive(Default)]
 pub(crate) struct Dependencies {
     barrier: MonotonicLsn,
     observed: MonotonicLsn,
     revealed: MonotonicLsn,
-    /// The highest commit encountered on a row. It counts as revealed, unless [`Backend::run_blind_write`] resets it.
+    /// The highest LSN of a commit that the connection encountered on a row that it locked or modified. Even a command
+    /// tag must wait until that commit is durable, unless [`Backend::run_blind_write`] restores the earlier value.
     encountered: MonotonicLsn,
 }
 
@@ -35,8 +37,8 @@ impl MonotonicLsn {
 }
 
 impl Backend {
-    /// Returns the LSN that the connection's next snapshot must include: its own last commit, and the commits that it
-    /// has observed.
+    /// Returns the LSN that the connection's next snapshot must include: the highest of its own last commit and the
+    /// other transactions' commits that it depends on.
     #[inline]
     pub fn dependency_lsn(&self) -> Lsn {
         self.snapshot_barrier_lsn().max(self.observed_lsn())
@@ -48,14 +50,15 @@ impl Backend {
         self.dependencies.barrier.get()
     }
 
-    /// Returns the highest commit of another transaction that the connection depends on. Rows, errors and notices are
-    /// not sent until it is durable.
+    /// Returns the highest LSN of another transaction's commit that the connection depends on. Rows, errors and notices
+    /// are not sent to the client until that commit is durable.
     #[inline]
     pub fn observed_lsn(&self) -> Lsn {
         self.dependencies.observed.get()
     }
 
-    /// Returns the highest observed commit whose effects even a command tag could reveal.
+    /// Returns the LSN that must be durable before even a command tag, such as `UPDATE 1`, is sent to the client. It is
+    /// that of the latest commit by another transaction that could have affected the tag.
     #[inline]
     pub fn revealed_lsn(&self) -> Lsn {
         self.dependencies.revealed.get().max(self.dependencies.encountered.get())
@@ -67,17 +70,19 @@ impl Backend {
         self.mark_revealed(lsn);
     }
 
-    /// Records that the connection encountered the commit at `lsn` on a row that it locks or modifies. Only its
-    /// responses wait for that commit, not its snapshots.
+    /// Records that the connection encountered the commit at `lsn` on a row that it locks or modifies. Responses to the
+    /// client then wait until that commit is durable, but taking a snapshot does not.
     #[inline]
     pub fn depend_on_row_commit(&self, lsn: Lsn) {
         self.dependencies.observed.raise(lsn);
         self.dependencies.encountered.raise(lsn);
     }
 
-    /// Runs `change`, which modifies a row that is visible to the snapshot and whose values are not used elsewhere. If
-    /// it succeeds, it would also have succeeded without the commits that it encounters, so the command tag does not
-    /// reveal them.
+    /// Runs `change` as a blind write: a change to a row that is visible to the snapshot and whose values are not used
+    /// elsewhere.
+    ///
+    /// If such a change succeeds, it would also have succeeded without any non-durable commits that it encounters on
+    /// the row. So its command tag need not wait for those commits to become durable.
     ///
     /// # Errors
     /// Returns any error from `change`.

@@ -16,8 +16,8 @@ pub(crate) struct ExportedSnapshot {
     pub(crate) exporter: BackendId,
     database: u32,
     pub(crate) snapshot: Snapshot,
-    /// For each backend, its temporary-table commits above the snapshot that had been acknowledged at the time of the
-    /// export. An importer sees its own.
+    /// For each backend, the LSNs of its commits of temporary tables that are above the snapshot's LSN but had been
+    /// acknowledged at the time of the export. A backend that imports the snapshot sees its own such commits.
     temporary: HashMap<BackendId, CommitLsns>,
 }
 

@@ -16,7 +16,7 @@ pub enum Interrupt {
     Cancel = 1,
     /// `statement_timeout` has passed.
     StatementTimeout = 2,
-    /// `pg_terminate_backend`, or a server shutdown.
+    /// The connection is being terminated by `pg_terminate_backend` or a server shutdown.
     Terminate = 4,
     /// `idle_in_transaction_session_timeout` has passed.
     IdleInTransactionTimeout = 8,
@@ -30,9 +30,9 @@ pub enum Interrupt {
     SnapshotTooOld = 128,
     /// `transaction_timeout` has passed.
     TransactionTimeout = 256,
-    /// The server cannot start another thread, and other sessions need this one.
+    /// The server cannot start another thread, and other sessions need the thread that this statement is running on.
     OutOfThreads = 512,
-    /// The server is at its memory limit, and this statement uses the most.
+    /// The server is at its memory limit, and this statement uses the most memory.
     OutOfMemory = 1024,
     /// The memory that the session retains between statements kept growing while the server was over its memory limit.
     SessionMemoryExceeded = 2048,
@@ -40,7 +40,7 @@ pub enum Interrupt {
 
 const OUT_OF_THREADS: &str = "canceling statement because the server cannot start another thread";
 
-/// See [`Interrupts::global_raise_count`].
+/// A wrapping count of the interrupts raised in the whole process; see [`Interrupts::global_raise_count`].
 static RAISE_COUNT: AtomicU32 = AtomicU32::new(0);
 
 impl Interrupt {
@@ -117,7 +117,8 @@ impl Interrupts {
         if self.is_pending() { self.report() } else { memory::check().map_err(|error| self.report_or(error)) }
     }
 
-    /// Returns the error for a pending interrupt, or else `error`. A wait for memory also ends on an interrupt.
+    /// Returns the error for a pending interrupt, or `error` if none is pending. Used when a wait for memory fails,
+    /// since an interrupt may be what ended it.
     #[cold]
     fn report_or(&self, error: PgError) -> PgError {
         self.report().err().unwrap_or(error)

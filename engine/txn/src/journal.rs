@@ -27,9 +27,10 @@ pub struct CommitEffects {
 pub struct TxnOutcomes {
     /// The committed transactions, with their commit LSNs.
     pub commits: Vec<(Xid, u64)>,
-    /// Every other transaction with a lower ID has aborted, or committed earlier.
+    /// The transaction ID below which all transactions have ended. Those that are not in `commits` have aborted, or
+    /// committed earlier.
     pub settled: u64,
-    /// No transaction with this ID or a higher one has committed.
+    /// The next transaction ID to be assigned. No transaction with this ID or a higher one has committed.
     pub next_xid: u64,
     /// The time of the last of the commits, in microseconds since 2000-01-01.
     pub commit_time_us: Option<i64>,
@@ -45,9 +46,11 @@ pub(crate) struct Commit {
     pub(crate) effects: CommitEffects,
 }
 
-/// The writer's state for its read replicas. It exists only if replicas are possible.
+/// The state that the writer keeps for its read replicas: the commits not yet sent to them, and their oldest snapshot.
+/// It exists only if the writer can have replicas.
 pub(crate) struct ReplicaJournal {
-    /// The unsent commits, in log order, since they are added during the log append.
+    /// The commits not yet sent to the read replicas. They are in log order, since each is added while its record is
+    /// appended to the log.
     pub(crate) commits: Mutex<VecDeque<Commit>>,
     /// The LSN and `xmin` of the oldest snapshot on any read replica.
     pub(crate) replica_horizon: Mutex<(Lsn, Xid)>,
@@ -70,14 +73,15 @@ impl TxnManager {
         *self.journal().replica_horizon.lock() = (lsn, xmin);
     }
 
-    /// Advances and returns the settled watermark. Every transaction with a lower ID has aborted, or committed at or
-    /// below any VDL that is read afterwards.
+    /// Advances and returns the transaction ID below which all transactions have ended. Each of them has aborted, or
+    /// has committed at or below any VDL that is read after this call.
     pub fn settled_watermark(&self) -> Xid {
         self.inner.advance_watermark_fully();
         Xid::new(self.inner.settled_watermark.load(Ordering::Acquire))
     }
 
-    /// Removes and returns the unsent commits up to `vdl`, which must have been read after `settled`.
+    /// Removes and returns the commits up to `vdl` that have not been sent to the read replicas. `settled` comes from
+    /// [`TxnManager::settled_watermark`], and `vdl` must have been read after it.
     pub fn take_outcomes(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let mut outcomes =
             TxnOutcomes { settled: settled.get(), next_xid: self.next_xid().get(), ..TxnOutcomes::default() };
@@ -91,8 +95,8 @@ impl TxnManager {
         outcomes
     }
 
-    /// Returns the outcomes for a read replica that starts at `vdl`. It cannot read them from the status pages, which
-    /// will be ahead of its snapshots.
+    /// Returns the recent transaction outcomes for a read replica that starts at `vdl`. The replica cannot read them
+    /// from the status pages, because those will be ahead of its snapshots.
     pub fn outcomes_at(&self, settled: Xid, vdl: Lsn) -> TxnOutcomes {
         let (settled, next_xid) = (settled.get(), self.next_xid().get());
         let directory = self.inner.table.directory();

@@ -11,7 +11,7 @@
 //! | check visibility | [`Txn::statement_snapshot`] → [`Snapshot`]; [`Snapshot::is_visible`] with a row version's [`MvccHeader`] |
 //! | write | [`Txn::xid`], [`Txn::command_for_write`]; after the statement [`Txn::advance_command`] |
 //! | lock objects | [`Txn::lock`] a [`LockTag`] in a [`LockMode`]; session-level: [`LockManager::acquire`] with [`LockScope::Session`] |
-//! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for`] each conflicting transaction |
+//! | lock rows | [`RowLocks::try_lock`], under the row's page latch; then [`Txn::wait_for_xid`] each conflicting transaction |
 //! | support SERIALIZABLE | [`Snapshot::serializable_reader`] for reads, [`Txn::record_serializable_write`] for writes |
 //! | commit in two phases | [`Txn::prepare`], [`TxnManager::finish_prepared`] |
 //! | replicate logically | [`Txn::log_change`]; [`TxnManager::acquire_slot`] → [`AcquiredSlot::reader`] |

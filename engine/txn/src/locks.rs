@@ -61,7 +61,7 @@ impl LockMode {
         Self::AccessExclusive,
     ];
 
-    /// The name in `pg_locks` and in messages.
+    /// Returns the mode's name, as shown in `pg_locks` and in messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::AccessShare => "AccessShareLock",
@@ -145,7 +145,7 @@ impl LockModeSet {
 /// Identifies the object of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub enum LockTag {
-    /// A table, index, sequence or view; database 0 for shared ones.
+    /// A table, index, sequence or view. The database is 0 for a shared relation.
     Relation {
         /// OID of the database.
         database: u32,
@@ -178,7 +178,7 @@ pub enum LockTag {
     Object {
         /// OID of the database.
         database: u32,
-        /// OID of the catalog that describes it.
+        /// The OID of the system catalog that describes the object.
         class: u32,
         /// OID of the object.
         object: u32,
@@ -204,7 +204,7 @@ impl LockTag {
         matches!(self, Self::Relation { .. })
     }
 
-    /// The name in `pg_locks.locktype`.
+    /// Returns the name of the tag's type, as shown in `pg_locks.locktype`.
     pub const fn type_name(&self) -> &'static str {
         match self {
             Self::Relation { .. } => "relation",
@@ -266,13 +266,13 @@ pub enum LockOutcome {
 /// How long a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockScope {
-    /// Until the subtransaction at this depth (1 for the top-level transaction) ends. If it commits, the lock passes to
-    /// its parent.
+    /// The lock is held until the subtransaction at this depth (1 for the top-level transaction) ends. If the
+    /// subtransaction commits, the lock passes to its parent.
     Transaction {
-        /// See [`crate::Txn::nesting`].
+        /// The subtransaction nesting depth, which is 1 for the top-level transaction; see [`crate::Txn::nesting`].
         depth: u32,
     },
-    /// Until the lock is released as many times as it was acquired, or the connection ends.
+    /// The lock is held until it is released as many times as it was acquired, or the connection ends.
     Session,
 }
 

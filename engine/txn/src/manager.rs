@@ -27,15 +27,15 @@ use crate::xid::{CommandId, Xid};
 
 /// The number of transaction IDs that one log record reserves. Up to this many are skipped after a crash.
 const XID_RESERVATION_STEP: u64 = 8192;
-/// The number of transaction IDs that are made assignable at once. They share a status page and a chunk of the
-/// transaction table.
+/// The number of transaction IDs that are prepared for assignment at once. They share a status page and a chunk of the
+/// in-memory transaction table.
 const ASSIGNABLE_STEP: u64 = 256;
 const _: () = assert!(
     crate::status::XIDS_PER_PAGE.is_multiple_of(ASSIGNABLE_STEP)
         && CHUNK_XIDS.is_multiple_of(ASSIGNABLE_STEP)
 );
-/// The maximum number of IDs by which one snapshot advances the settled watermark, so that no single snapshot does all
-/// the work.
+/// The maximum number of IDs by which taking one snapshot advances the settled watermark (the ID below which all
+/// transactions have ended), so that no single snapshot does all the work.
 const MAX_WATERMARK_STEPS: usize = 1024;
 /// The time from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);
@@ -70,9 +70,10 @@ pub(crate) struct Inner {
     pub(crate) conflicts: Mutex<ConflictGraph>,
     pub(crate) prepared: PreparedTransactions,
     pub(crate) exported: parking_lot::RwLock<Vec<ExportedSnapshot>>,
-    /// IDs below this are durably reserved, and have a status page and an entry in the transaction table.
+    /// The exclusive upper bound of the transaction IDs that are ready to be assigned. Lower IDs are durably reserved,
+    /// and have a status page and an entry in the transaction table.
     assignable_limit: AtomicU64,
-    /// Held while `assignable_limit` is raised.
+    /// Held while `assignable_xid_limit` is raised.
     extension_lock: Mutex<()>,
     pub(crate) changes: ChangeLog,
     pub(crate) next_xid: AtomicU64,
@@ -82,9 +83,10 @@ pub(crate) struct Inner {
     /// The LSN of the last commit that changed the catalogs.
     last_catalog_commit: AtomicU64,
     pub(crate) journal: OnceLock<ReplicaJournal>,
-    /// Set by [`TxnManager::track_commit_timestamps`].
+    /// The tracker of commit timestamps, or `None` if tracking is off. Set by [`TxnManager::track_commit_timestamps`].
     pub(crate) timestamps: OnceLock<Option<TimestampTracker>>,
-    /// See [`TxnManager::set_min_borrowable_lsn`].
+    /// The lowest LSN at which this instance can still use another instance's snapshot; see
+    /// [`TxnManager::set_min_borrowable_lsn`].
     pub(crate) min_borrowable_lsn: AtomicU64,
 }
 
@@ -105,7 +107,7 @@ impl TxnManager {
     }
 
     /// Opens the transaction state for a read replica, which uses the status pages for IDs below `settled` and
-    /// [`TxnManager::replay`] for the rest.
+    /// [`TxnManager::replay_outcomes`] for the rest.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -161,7 +163,7 @@ impl TxnManager {
         self.inner.backends.remove(backend);
     }
 
-    /// All connections, for the activity views.
+    /// Returns the backends of all connections, for the activity views.
     pub fn backends(&self) -> Vec<Arc<Backend>> {
         let mut all = Vec::new();
         self.inner.backends.for_each(|backend| all.push(backend.clone()));
@@ -173,12 +175,12 @@ impl TxnManager {
         Txn::new(self.clone(), backend.clone(), isolation)
     }
 
-    /// The heavyweight locks.
+    /// Returns the heavyweight lock manager.
     pub fn locks(&self) -> &LockManager {
         &self.inner.locks
     }
 
-    /// The row locks.
+    /// Returns the row lock table.
     pub fn row_locks(&self) -> &RowLocks {
         &self.inner.row_locks
     }
@@ -208,8 +210,8 @@ impl TxnManager {
         Ok(self.snapshot_now(backend, command))
     }
 
-    /// Like [`TxnManager::take_snapshot`], but includes the commits encountered on rows without waiting for them to be
-    /// durable.
+    /// Like [`TxnManager::take_snapshot`], but does not wait for the commits that the connection encountered on rows to
+    /// become durable. The snapshot includes them anyway, so its LSN may be above VDL.
     pub(crate) fn take_dependent_snapshot(
         &self,
         backend: &Arc<Backend>,
@@ -315,7 +317,7 @@ impl TxnManager {
         }
     }
 
-    /// Like [`TxnManager::state`], but loads status pages as needed. Must not be called under a latch.
+    /// Like [`TxnManager::xid_state`], but loads status pages as needed. Must not be called under a latch.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -483,7 +485,8 @@ impl Inner {
         self.timestamps.get()?.as_ref()
     }
 
-    /// Cleans up after a commit (whose LSN is zero if it has no record), or performs an abort if `commit` is `None`.
+    /// Finishes a transaction and releases its resources. `commit` is the LSN of its commit (zero if the commit wrote
+    /// no record), or `None` to abort it.
     pub(crate) fn finish(
         &self,
         backend: &Arc<Backend>,
@@ -511,8 +514,8 @@ impl Inner {
         self.locks.wake_virtual_transaction_waiters(backend);
     }
 
-    /// Advances the settled watermark past transactions that have aborted or committed at or below `vdl`, unless
-    /// another thread is doing so.
+    /// Advances the settled watermark (the ID below which all transactions have ended) past the transactions that have
+    /// aborted, or have committed at or below `vdl`. Does nothing if another thread is advancing it.
     fn try_advance_watermark(&self, vdl: Lsn, next: Xid) {
         if let Some(_turn) = self.watermark_lock.try_lock() {
             self.advance_watermark(vdl, next, MAX_WATERMARK_STEPS);

@@ -32,13 +32,13 @@ pub struct PreparedInfo {
     pub xid: Xid,
     /// The global identifier that the client chose.
     pub gid: String,
-    /// When it was prepared, in microseconds since 2000-01-01.
+    /// The time at which the transaction was prepared, in microseconds since 2000-01-01.
     pub prepared_us: i64,
-    /// OID of the role that prepared it.
+    /// The OID of the role that prepared the transaction.
     pub owner: u32,
-    /// OID of its database.
+    /// The OID of the database in which the transaction ran.
     pub database: u32,
-    /// Whether its commit invalidates cached catalog rows.
+    /// Whether the transaction's commit invalidates cached catalog rows.
     pub changes_catalog: bool,
 }
 
@@ -48,11 +48,11 @@ pub(crate) struct PreparedTransactions {
     store: Store,
 }
 
-/// A prepared transaction in the registry. Both fields are `None` while the name is only reserved.
+/// A prepared transaction in the registry. Both fields are `None` while its global identifier is only reserved.
 #[derive(Default)]
 struct Entry {
     info: Option<PreparedInfo>,
-    /// The transaction's resources. The session that commits or rolls it back takes them out.
+    /// The transaction's resources, or `None` once a session has started to commit or roll it back.
     resources: Option<PreparedResources>,
 }
 
@@ -136,7 +136,7 @@ impl Txn {
 }
 
 impl TxnManager {
-    /// The prepared transactions, oldest first.
+    /// Returns the prepared transactions, oldest first.
     pub fn prepared_transactions(&self) -> Vec<PreparedInfo> {
         let mut all: Vec<_> =
             self.inner.prepared.by_gid.lock().values().filter_map(|entry| entry.info.clone()).collect();
@@ -146,7 +146,7 @@ impl TxnManager {
 
     /// Implements COMMIT PREPARED or ROLLBACK PREPARED, if `check` allows it. Waits until the outcome is durable, and
     /// returns its LSN. `invalidate` is called for a commit that changes catalogs, before any snapshot includes it.
-    /// `origin` is that of the calling session.
+    /// `origin` is the replication origin of the calling session.
     ///
     /// # Errors
     /// `42704` if there is no such transaction, `55000` if another session is finishing it, or an error from `check` or
@@ -302,8 +302,9 @@ impl Inner {
         backend
     }
 
-    /// Holds back the horizon if the transaction has locked rows FOR KEY SHARE. Such a row may be updated, and recovery
-    /// finds its newest version from the one in the record, so no version in between may be removed.
+    /// Prevents the removal of row versions while a prepared transaction holds FOR KEY SHARE locks. A row with such a
+    /// lock may still be updated. Recovery finds its newest version by following the update chain from the version in
+    /// the prepare record, so no version in between may be removed.
     fn retain_key_share_versions(&self, backend: &Backend, record: &Record, since: Lsn) {
         if row_locks::has_key_share(record) {
             // Block horizon computations meanwhile, since one could check this backend too early and the session too

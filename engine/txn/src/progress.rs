@@ -82,7 +82,7 @@ impl Progress {
         }
     }
 
-    /// Adds to a parameter, under the same condition as [`Progress::set`].
+    /// Adds to a progress parameter. Does nothing unless its command is the one being reported.
     #[inline]
     pub fn add(&self, param: Param, more: usize) {
         self.set(param, self.get(param).saturating_add_unsigned(more as u64));

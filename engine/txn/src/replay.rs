@@ -15,7 +15,7 @@ use crate::manager::TxnManager;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// The backend ID that represents all of the writer's backends.
+/// The backend ID under which a read replica records all transactions that are running on the writer.
 pub(crate) const WRITER_BACKEND: BackendId = BackendId::new(u32::MAX - 1);
 
 impl TxnManager {
@@ -48,8 +48,8 @@ impl TxnManager {
         Ok(())
     }
 
-    /// Returns the outcomes that a writer did not send before it stopped, read from the status pages at the end of its
-    /// log, `vdl`.
+    /// Returns the transaction outcomes that the previous writer did not send before it stopped. They are read from the
+    /// status pages as of `vdl`, the end of its log.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -75,8 +75,8 @@ impl TxnManager {
         }
     }
 
-    /// Acquires the ACCESS EXCLUSIVE locks of the commits up to `vdl`. While a lock is unavailable, calls `waiting`
-    /// every `interval` with the process IDs of its holders.
+    /// Acquires, on a read replica, the ACCESS EXCLUSIVE locks that the writer's commits up to `vdl` held. While a lock
+    /// is unavailable, calls `on_wait` every `interval` with the process IDs of its holders.
     pub fn lock_for_replay(
         &self,
         tags: &[LockTag],
@@ -106,7 +106,8 @@ impl crate::Txn {
     }
 }
 
-/// The locks taken for replayed commits. They are released by dropping this once snapshots see those commits.
+/// A guard for the locks that a read replica takes while it replays commits. Drop it once new snapshots see those
+/// commits.
 pub struct ReplayLocks {
     txns: TxnManager,
     backend: Arc<Backend>,

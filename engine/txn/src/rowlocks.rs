@@ -25,10 +25,12 @@ use tile::TilePosition;
 pub(crate) use tile::{Bitmap, Tile};
 
 const SHARDS: usize = 64;
-/// The size of [`RowLocks::release_lsns`]. Rows that hash to the same slot depend on each other's commits.
+/// The number of slots in [`RowLocks::release_lsns`]. Rows that hash to the same slot share it, so a transaction that
+/// locks one of them may wait needlessly for a commit that unlocked another.
 const RELEASE_SLOTS: usize = 4096;
 
-/// The holders of each tile, oldest first. No list is empty.
+/// One partition of the row lock table. Maps each [`RowTile`] (a fixed group of row positions) to the holders of locks
+/// in it, oldest first. No list is empty.
 type Shard = FxHashMap<Tile, Vec<Holder>>;
 
 /// The row lock modes, weakest first. Each mode implies those before it.
@@ -72,14 +74,15 @@ pub struct RowKey {
 
 /// The row locks of one instance.
 ///
-/// A lock identifies a slot. It always refers to the row version that was there when it was taken, because only
-/// existing versions are locked, and pruning calls [`RowLocks::clear_locks`] for each version that it removes.
+/// A lock is recorded by TID, but never passes to a later row that reuses the slot: only existing row versions are
+/// locked, and pruning calls [`RowLocks::clear_locks`] for each version that it removes.
 pub struct RowLocks {
     shards: Box<[Mutex<Shard>]>,
     /// For each row hash and mode, the LSN of the last commit that released such a lock. The commit may not be durable
     /// yet, but a transaction that the lock would have blocked must see it.
     release_lsns: Box<[[AtomicU64; RowLockMode::ALL.len()]]>,
-    /// The number of tiles in all shards. While it is zero, a look-up costs one load.
+    /// The number of [`RowTile`]s (groups of row positions) that have locks, over all shards. While it is zero,
+    /// checking a row for locks costs only one memory load.
     tiles: AtomicUsize,
 }
 
@@ -91,7 +94,7 @@ struct Owner {
     mode: RowLockMode,
 }
 
-/// One owner's locks in one tile.
+/// The rows that one transaction has locked in one mode within one [`RowTile`] (a fixed group of row positions).
 struct Holder {
     owner: Owner,
     rows: Bitmap,
@@ -265,7 +268,8 @@ impl RowLocks {
         holders.push(Holder { owner, rows });
     }
 
-    /// Whether a lock's transaction is still running. If it has committed, records its commit LSN as a release would.
+    /// Whether a row lock's transaction is still running. If it has committed, records its commit LSN in
+    /// `release_lsns`, as releasing the lock would.
     fn is_held(&self, inner: &Inner, key: RowKey, owner: Owner) -> bool {
         match inner.table.state(owner.xid) {
             Some(XidState::Running(_)) => return true,

@@ -33,7 +33,7 @@ pub struct SerializableOptions {
     pub read_only: bool,
     /// Whether the transaction is DEFERRABLE.
     pub deferrable: bool,
-    /// The thresholds at which its predicate locks are promoted to coarser ones.
+    /// The thresholds at which the transaction's predicate locks are promoted to coarser ones.
     pub promotion: LockPromotionLimits,
 }
 
@@ -65,15 +65,17 @@ pub(crate) struct SerializableTxn {
     snapshot: Lsn,
     pub(crate) options: SerializableOptions,
     reads: Mutex<PredicateLockSet>,
-    /// The last writer whose change this transaction read without seeing it. Cached because adjacent rows usually have
-    /// the same writer.
+    /// The ID of the last transaction whose change this one encountered but could not see in its snapshot. It is cached
+    /// to avoid recording the same conflict again, since adjacent rows usually have the same writer.
     last_unseen_writer: AtomicU64,
     has_written: AtomicBool,
     /// Whether another transaction has marked this one to be aborted.
     is_doomed: AtomicBool,
-    /// Whether it has left the conflict graph, because its snapshot is safe or it has aborted.
+    /// Whether the transaction has been removed from the conflict graph, because its snapshot is safe or it has
+    /// aborted.
     is_released: AtomicBool,
-    /// Whether it is read-only and its snapshot can never become safe.
+    /// Whether the transaction is read-only and its snapshot can never become safe (free of the risk of serialization
+    /// anomalies).
     is_unsafe: AtomicBool,
 }
 
@@ -179,7 +181,8 @@ pub struct SerializableReader<'a> {
 }
 
 impl SerializableReader<'_> {
-    /// Takes a predicate lock. Call this before reading, or under the same latch (rule 1).
+    /// Takes a predicate lock. Call this before reading the data, or under the same page latch as the read, so that a
+    /// concurrent writer cannot be missed.
     pub fn lock(self, read: ReadTarget<'_>) {
         self.serial.lock(self.table, read);
     }
@@ -226,7 +229,8 @@ impl Snapshot {
 }
 
 impl Txn {
-    /// Records conflicts with the transactions that have read the data just written (rule 1).
+    /// Records read-write conflicts with the serializable transactions that have read the data just written. Call this
+    /// after the write, so that a concurrent reader cannot be missed.
     ///
     /// # Errors
     /// `40001` on a serialization failure.
@@ -240,7 +244,9 @@ impl Txn {
         self.manager().inner.conflicts.lock().record_conflicts_in(&serial, table, write)
     }
 
-    /// Declares the storage of the heap and indexes that a statement will write. Call this before writing (rule 2).
+    /// Declares the relation files of the heap and indexes that a statement will write. Call this before writing.
+    /// Predicate locks on any other file of the table, such as a dropped index or a rewritten heap, are promoted to
+    /// cover the whole table.
     #[inline]
     pub fn declare_write_target(&self, table: TableId, storage: impl Iterator<Item = RelNode>) {
         if let Some(serial) = self.serializable_state() {
@@ -254,7 +260,8 @@ impl Txn {
         self.serializable_state().is_some_and(|serial| serial.options.read_only)
     }
 
-    /// Takes the snapshot of a serializable transaction. READ ONLY DEFERRABLE waits for a safe one.
+    /// Takes the snapshot of a serializable transaction. A READ ONLY DEFERRABLE transaction waits until it gets a safe
+    /// snapshot.
     pub(crate) fn serializable_snapshot(&self, options: SerializableOptions) -> PgResult<Snapshot> {
         let (inner, backend) = (&self.manager().inner, self.backend());
         if inner.space.pool().is_replaying() {
@@ -284,7 +291,7 @@ impl Txn {
         }
     }
 
-    /// Joins the conflict graph with the snapshot of `source`, which must still be open.
+    /// Adds this transaction to the conflict graph, using the same snapshot as `source`, which must still be open.
     pub(crate) fn join_with_snapshot_of(
         &self,
         source: &SerializableTxn,
@@ -300,14 +307,15 @@ impl Txn {
 }
 
 impl TxnManager {
-    /// All predicate locks that can still cause a conflict.
+    /// Returns all predicate locks that can still cause a conflict.
     pub fn predicate_locks(&self) -> Vec<PredicateLock> {
         let mut graph = self.inner.conflicts.lock();
         graph.clean_up(self.inner.space.pool().vdl());
         graph.list()
     }
 
-    /// The sessions that a READ ONLY DEFERRABLE transaction waits for.
+    /// Returns the process IDs of the sessions that the READ ONLY DEFERRABLE transaction of process `pid` is waiting
+    /// for.
     pub fn safe_snapshot_blockers(&self, pid: i32) -> Vec<i32> {
         self.inner.conflicts.lock().safe_snapshot_blockers(pid)
     }

@@ -33,7 +33,8 @@ pub(crate) struct SnapshotData {
     pub(crate) txns: Arc<Handle>,
     pub(crate) backend: Arc<Backend>,
     pub(crate) lsn: Lsn,
-    /// The VDL when the snapshot was taken. `lsn` is higher only in a snapshot that includes non-durable dependencies.
+    /// The VDL when the snapshot was taken. The snapshot's `lsn` is higher only if it includes commits that the
+    /// connection depends on and that were not durable yet.
     pub(crate) durable: Lsn,
     pub(crate) xmin: Xid,
     pub(crate) xmax: Xid,
@@ -113,7 +114,8 @@ impl Snapshot {
         Self { command, ..self.clone() }
     }
 
-    /// Copies the snapshot for another connection, whose commits of temporary tables are `temporary`.
+    /// Copies the snapshot for another backend. `temporary_commits` lists that backend's commits of temporary tables,
+    /// which the copy sees too.
     pub(crate) fn copy_for(&self, backend: &Arc<Backend>, command: CommandId, temporary: CommitLsns) -> Self {
         let SnapshotData { lsn, durable, xmin, xmax, .. } = *self.shared;
         backend.lock_snapshots_for_add().push((lsn, xmin));
@@ -127,9 +129,11 @@ impl Snapshot {
         !self.shared.temporary.is_empty()
     }
 
-    /// Returns the transactions in `[xmin, xmax)` that are invisible and have not aborted, for `pg_current_snapshot()`.
-    /// A subtransaction shares its backend or its commit with a lower ID, and is omitted. A read replica cannot
-    /// recognize subtransactions that are still running.
+    /// Returns the top-level transactions in `[xmin, xmax)` that are invisible and have not aborted, for
+    /// `pg_current_snapshot()`.
+    ///
+    /// A subtransaction is recognized, and omitted, because it has the same backend or the same commit LSN as a lower
+    /// ID. A read replica cannot recognize subtransactions that are still running.
     pub fn in_progress(&self) -> Vec<Xid> {
         let range = self.shared.xmin.get()..self.shared.xmax.get();
         let (mut backends, mut commits) = (BTreeSet::new(), BTreeSet::new());
@@ -186,8 +190,9 @@ impl Snapshot {
         if xid.is_normal() { Ok(self.later_xid_visibility(xid)) } else { Ok(special_xid_visibility(xid)) }
     }
 
-    /// Marks every commit that the snapshot includes as revealed. For callers that read rows as of this snapshot
-    /// without checking each one, since any response may then reveal any of those commits.
+    /// Makes all further responses, even command tags, wait until every commit that the snapshot includes is durable.
+    /// This is for callers that read rows as of this snapshot without checking the visibility of each, since any
+    /// response may then reflect any of those commits.
     #[inline]
     pub fn reveal_all(&self) {
         if self.shared.lsn > self.shared.durable {
@@ -195,8 +200,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns [`XidVisibility::Own`] and reveals all dependencies, since the transaction's own rows may have been
-    /// computed from theirs.
+    /// Returns [`XidVisibility::CurrentTransaction`], and makes further responses wait until all commits that the
+    /// snapshot includes are durable. The transaction's own rows may have been computed from rows that those commits
+    /// wrote.
     #[inline]
     fn own_visibility(&self) -> XidVisibility {
         self.reveal_all();
@@ -322,7 +328,8 @@ impl Horizon {
         self.lsn
     }
 
-    /// Returns the ID below which every transaction has ended as seen by every snapshot.
+    /// Returns the transaction ID below which all transactions have ended, as seen by every current and future
+    /// snapshot.
     pub fn xmin(&self) -> Xid {
         self.xmin
     }

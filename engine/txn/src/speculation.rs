@@ -40,7 +40,7 @@ impl Txn {
     /// progress, otherwise for the end of the transaction.
     ///
     /// # Errors
-    /// Same as [`Txn::wait_for`].
+    /// Same as [`Txn::wait_for_xid`].
     pub fn wait_for_insertion(&self, xid: Xid) -> PgResult<()> {
         let tag = LockTag::Speculation(xid);
         let free = self.lock(tag, LockMode::Share, LockWait::NoWait)? != LockOutcome::NotAvailable;

@@ -13,9 +13,9 @@ use crate::manager::{Inner, TxnManager};
 use crate::xid::Xid;
 
 const OPEN: u8 = 0;
-/// Only transactions that have already begun may take snapshots.
+/// The state of a standby's [`SnapshotGate`] in which only transactions that have already begun may take snapshots.
 const DRAINING: u8 = 1;
-/// Only backends that already hold a snapshot may take another.
+/// The state of a standby's [`SnapshotGate`] in which only backends that already hold a snapshot may take another.
 const CLOSED: u8 = 2;
 /// The initial interval for polling running transactions. Sessions do not signal the end of a transaction, because that
 /// would add overhead on every server.
@@ -26,7 +26,7 @@ const INITIAL_POLL_INTERVAL: Duration = Duration::from_micros(100);
 pub(crate) struct SnapshotGate {
     is_standby: AtomicBool,
     state: AtomicU8,
-    /// Held whenever the gate is not open, so that backends can wait on it.
+    /// Held while new snapshots are blocked, so that backends can wait for that to end by locking it.
     closed_lock: Mutex<()>,
 }
 
@@ -47,8 +47,8 @@ impl SnapshotGate {
 }
 
 impl Inner {
-    /// On a standby, returns the first transaction ID for which a missing commit on the status pages does not imply an
-    /// abort. Aborts are not logged, so a standby can infer them only where its primary has truncated the status pages.
+    /// On a standby, returns the first transaction ID that may still be running on the primary. Aborts are not logged,
+    /// so a missing commit proves an abort only for the IDs whose status pages the primary has truncated.
     pub(crate) fn first_in_doubt(&self) -> Option<Xid> {
         self.gate.is_standby.load(Ordering::Relaxed).then(|| self.status.first_untruncated_xid())
     }

@@ -33,9 +33,9 @@ const BLOCK_NUMBER_OFFSET: usize = BITS_OFFSET + BITS_BYTES;
 pub(crate) const XIDS_PER_PAGE: u64 = BITS_BYTES as u64 * 4;
 
 const COMMITTED: u8 = 0b01;
-/// The length of [`StatusLog::known_commits`].
+/// The number of entries in [`StatusLog::known_commits`], the cache of transactions known to have committed.
 const KNOWN_COMMITS: usize = 4096;
-/// The maximum number of bytes of status bits in one patch.
+/// The maximum number of bytes of status bits that one redo operation writes.
 const PATCH_BYTES: usize = 64;
 
 /// The error for a transaction whose status page is not in memory; see [`crate::TxnManager::load_status`].

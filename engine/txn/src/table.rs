@@ -13,11 +13,12 @@ use crate::backend::BackendId;
 use crate::xid::Xid;
 
 pub(crate) const CHUNK_XIDS: u64 = 8192;
-/// The number of chunks retained even if all their transactions have ended: a million transactions, 8 MiB. Older
-/// transactions are looked up in the status pages.
+/// The number of chunks of the in-memory transaction table that are retained even if all their transactions have ended.
+/// They cover a million transactions and take 8 MiB. Older transactions are looked up in the status pages.
 const RETAINED_CHUNKS: usize = 128;
 
-/// The number of copies of the directory, so that threads share neither a lock nor a reference count.
+/// The number of copies of the transaction table's chunk directory. Threads use different copies, so that they share
+/// neither a lock nor a reference count.
 const STRIPES: usize = 32;
 
 thread_local! {
@@ -35,7 +36,7 @@ const ABORTED: u64 = u64::MAX;
 /// The state of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum XidState {
-    /// Still running, in this backend.
+    /// The transaction is still running, in this backend.
     Running(BackendId),
     /// Committed at this LSN, which is [`Lsn::ZERO`] if the commit is too old to be known.
     Committed(Lsn),
@@ -46,7 +47,8 @@ pub enum XidState {
 /// The state words of a range of consecutive transactions.
 type Chunk = [AtomicU64; CHUNK_XIDS as usize];
 
-/// The list of all chunks at one point in time.
+/// An immutable list of the chunks that make up the in-memory table of transaction states. The list is replaced when
+/// chunks are added or dropped.
 #[derive(Clone)]
 #[repr(align(64))]
 pub(crate) struct Directory {
@@ -74,7 +76,7 @@ impl Directory {
             .is_some_and(|word| word.load(Ordering::Acquire).wrapping_sub(1) < lsn.get().min(RUNNING - 1))
     }
 
-    /// Whether the chunk for `xid` and all later chunks are still present.
+    /// Whether this directory still has the states of `xid` and all later transactions.
     pub(crate) fn reaches_back_to(&self, xid: Xid) -> bool {
         xid.get() / CHUNK_XIDS >= self.first_chunk
     }
@@ -87,7 +89,7 @@ impl Directory {
     }
 }
 
-/// The table of recent transactions, which holds the current directory.
+/// The in-memory table of the states of recent transactions.
 pub(crate) struct CommitTable {
     stripes: Box<[Stripe]>,
 }
@@ -107,7 +109,7 @@ impl CommitTable {
         &self.stripes[STRIPE.with(|stripe| *stripe)].0
     }
 
-    /// Returns the current directory.
+    /// Returns the current list of the table's chunks.
     #[inline]
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.current().read().clone()

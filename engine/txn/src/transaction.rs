@@ -47,12 +47,13 @@ pub struct Txn {
     backend: Arc<Backend>,
     /// The [`Isolation`] level, stored as an integer.
     isolation: AtomicU8,
-    /// The ID of the innermost subtransaction, or 0 until it has one that it may write with.
+    /// The transaction ID of the innermost subtransaction, or 0 until one has been assigned for writing. An ID that is
+    /// used only for row locks is not stored here.
     current_xid: AtomicU64,
     /// The number of open nesting levels, readable without locking `state`.
     depth: AtomicU32,
     command: AtomicU32,
-    /// The highest command ID so far. A resumed command is below it.
+    /// The highest command ID used so far. The current command ID is lower after [`Txn::resume_command`].
     last_command: AtomicU32,
     command_used: AtomicBool,
     /// Whether any statement has taken a snapshot.
@@ -84,7 +85,8 @@ struct State {
 struct Level {
     sub: SubId,
     xid: Option<Xid>,
-    /// Whether this level's ID may be stored somewhere. False if it has only locked rows.
+    /// Whether this level's transaction ID may have been stored in data. It is false if the ID was used only to lock
+    /// rows.
     may_write: bool,
 }
 
@@ -167,7 +169,7 @@ impl Txn {
         self.has_used_temporary.store(true, Ordering::Relaxed);
     }
 
-    /// Whether [`Txn::mark_used_temporary`] has been called.
+    /// Whether the transaction has created, locked or dropped a temporary object.
     pub fn has_used_temporary(&self) -> bool {
         self.has_used_temporary.load(Ordering::Relaxed)
     }
@@ -220,7 +222,8 @@ impl Txn {
         self.xid_if_assigned().map_or_else(|| self.assign_xids(false), Ok)
     }
 
-    /// Returns the ID of the innermost subtransaction, if it has one that it may write with.
+    /// Returns the transaction ID of the innermost subtransaction, if one has been assigned for writing (not only for
+    /// row locks).
     pub fn xid_if_assigned(&self) -> Option<Xid> {
         let xid = Xid::new(self.current_xid.load(Ordering::Relaxed));
         xid.is_valid().then_some(xid)
@@ -291,8 +294,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Returns to a command after it has called functions that ran commands of their own. Further writes belong to
-    /// `command` again, and the next command sees everything done in between.
+    /// Makes `command` the current command again, after it has called functions that ran commands of their own. Further
+    /// writes belong to `command`, and the next command sees everything done in between.
     pub fn resume_command(&self, command: CommandId) {
         if self.command.swap(command.get(), Ordering::Relaxed) != command.get() {
             self.command_used.store(true, Ordering::Relaxed);
@@ -362,8 +365,8 @@ impl Txn {
             && snapshot.lsn() == self.txns.inner.space.pool().vdl().max(self.backend.dependency_lsn())
     }
 
-    /// Records that the commit changes the catalogs, so that read replicas invalidate their caches and dependent
-    /// snapshots wait for it.
+    /// Records that the transaction changes the catalogs. Read replicas then invalidate their caches at its commit, and
+    /// snapshots wait for the commit to be durable before they include it.
     ///
     /// # Errors
     /// Same as [`Txn::xid`]. An ID is needed because even an in-place change reaches the replicas through a commit
@@ -376,7 +379,7 @@ impl Txn {
         Ok(())
     }
 
-    /// The innermost subtransaction.
+    /// Returns the number of the innermost open subtransaction.
     pub fn current_sub(&self) -> SubId {
         self.state.lock().levels.last().map_or(SubId::TOP, |level| level.sub)
     }
@@ -408,14 +411,15 @@ impl Txn {
         self.relation_locks.load(Ordering::Relaxed)
     }
 
-    /// Returns a snapshot for reading the catalogs. It includes the catalog changes of earlier holders of this
-    /// transaction's relation locks. It need not wait for them, because [`Txn::lock`] already has.
+    /// Returns a snapshot for reading the catalogs. It includes the catalog changes of the transactions that previously
+    /// held this transaction's relation locks. It need not wait for those changes to be durable, because [`Txn::lock`]
+    /// has already done so.
     pub fn catalog_snapshot(&self) -> Snapshot {
         self.txns.snapshot_now(&self.backend, CommandId::MAX)
     }
 
     /// Waits until `xid` has ended, returning immediately if it already has. Must not be called under a latch. A caller
-    /// that then relies on its commit must call [`Txn::depend_on`].
+    /// that then relies on its commit must call [`Txn::depend_on_xid`].
     ///
     /// # Errors
     /// Deadlock (`40P01`), `lock_timeout` (`55P03`), or an interrupt.

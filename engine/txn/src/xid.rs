@@ -45,7 +45,7 @@ impl Xid {
         self.0 >= Self::FIRST_NORMAL.0
     }
 
-    /// The 32 bits that PostgreSQL's `xid` type shows.
+    /// Returns the low 32 bits, which are what PostgreSQL's `xid` type shows.
     pub const fn low_bits(self) -> u32 {
         self.0 as u32
     }

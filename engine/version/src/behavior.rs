@@ -30,7 +30,7 @@ behaviors! {
     16 {
         /// The hint for an unknown option of a foreign object suggests the closest valid option.
         NearestOptionHint,
-        /// A cast depends on the binary casts that its function relies on.
+        /// A cast records a dependency on the binary-coercible casts that its function relies on.
         CastsDependOnCasts,
         /// A bound cursor variable of PL/pgSQL is NULL until OPEN gives it a generated name.
         UnnamedCursors,
@@ -45,7 +45,8 @@ behaviors! {
         RevisedArithmetic,
         /// `ts_headline` starts from the shortest matching fragments, regardless of their length.
         MinimalCovers,
-        /// Definitions are deparsed differently, for example without unnecessary table names.
+        /// Stored definitions, such as those of views, are printed differently, for example without unnecessary table
+        /// qualifiers.
         RevisedDeparsing,
         /// The error about rule actions writes `INSERT ... SELECT` with spaces.
         SpacedInsertSelect,
@@ -61,7 +62,7 @@ behaviors! {
         UniformRowLockNames,
         /// `dblink`'s errors mention delegated credentials.
         RevisedDblinkErrors,
-        /// The hint to alter the parent's constraint has no comma.
+        /// The error hint that suggests altering the parent table's constraint instead is written without a comma.
         DerivedConstraintHintWithoutComma,
         /// Extensions can use `@extschema:name@` and `no_relocate` for the extensions that they require.
         RequiredExtensionSchemas,
@@ -87,7 +88,7 @@ behaviors! {
         WiderLtreeLabels,
         /// `epoch` and `infinity` cannot be combined with other fields of a date.
         SpecialDatesStandAlone,
-        /// Only `J` and `T` can label a field of a date or time, and the field must follow the label.
+        /// In date and time input, only `J` and `T` can label a field, and the field must follow its label.
         StrictDatetimeLabels,
         /// Dates and timestamps accept `+infinity`.
         PlusInfinityDates,
@@ -108,11 +109,11 @@ behaviors! {
         SizeUnitB,
         /// Subscriptions and `pgoutput` take `origin`, which reserves the names `any` and `none`.
         OriginFilter,
-        /// A constraint trigger rejects attributes that are not about deferral.
+        /// CREATE CONSTRAINT TRIGGER rejects constraint attributes other than those that control deferral.
         CheckedTriggerAttributes,
         /// REINDEX DATABASE and REINDEX SYSTEM need no name.
         ReindexWithoutName,
-        /// "permission denied" has a detail that says which roles are allowed.
+        /// "permission denied" errors have a detail that says which roles are allowed.
         DenialsSayWhoMay,
         /// The role in a user name map may be `all`, a `+group` or a regular expression.
         IdentMapRoleSets,
@@ -132,15 +133,16 @@ behaviors! {
     17 {
         /// Opening a relation of the wrong kind is reported as `cannot open relation`.
         CannotOpenRelationMessage,
-        /// A well-formed identifier of a snapshot that does not exist is reported as missing.
+        /// Importing a snapshot with a well-formed identifier that does not exist reports that the snapshot is missing.
         MissingSnapshotMessage,
-        /// The detail about an empty `default_table_access_method` quotes that name.
+        /// The error detail for an empty `default_table_access_method` puts the setting's name in quotes.
         QuotedAccessMethodSetting,
-        /// Constructors, predicates and query functions of SQL/JSON, JSON_TABLE, and more methods in `jsonpath`.
+        /// SQL/JSON is supported: its constructors, predicates and query functions, JSON_TABLE, and more methods in
+        /// `jsonpath`.
         SqlJson,
         /// MERGE has RETURNING and BY SOURCE, and works on views and in WITH.
         ExtendedMerge,
-        /// MAINTAIN is part of ALL, and maintenance runs with a safe search path.
+        /// The MAINTAIN privilege is part of ALL, and maintenance commands run with a safe search path.
         MaintainPrivilege,
         /// Intervals may be infinite.
         InfiniteIntervals,
@@ -218,7 +220,7 @@ behaviors! {
         GroupedStatements,
         /// `pg_stat_statements` drops comments that precede a statement's first token.
         LeadingCommentsDropped,
-        /// The error about a SQL function's empty body has a context.
+        /// The error for a SQL function with an empty body has a CONTEXT line.
         EmptyBodyContext,
         /// RETURNING can name OLD and NEW.
         ReturningOldAndNew,
@@ -230,7 +232,7 @@ behaviors! {
         NamedNotNull,
         /// Checks and foreign keys may be NOT ENFORCED.
         UnenforcedConstraints,
-        /// Keys support WITHOUT OVERLAPS and PERIOD.
+        /// Primary, unique and foreign keys support WITHOUT OVERLAPS and PERIOD.
         TemporalKeys,
         /// Partitions share their table's identity columns, and partitioned tables take more kinds of constraints.
         ExtendedPartitioning,
@@ -240,15 +242,16 @@ behaviors! {
         DetailedStatistics,
         /// Unicode normalization follows Unicode 16.0 rather than 14.0.
         NewerUnicode,
-        /// A key of grouping sets keeps its identity as a key, even if it equals another expression or is part of one.
+        /// A grouping key in GROUPING SETS stays distinct from other expressions, even from one that equals or contains
+        /// it.
         OpaqueGroupingKeys,
         /// A condition that compares a `citext` grouping key as `text` is evaluated after the grouping.
         CastKeysKeepGroups,
-        /// The collation provider `builtin`, and more operations under nondeterministic collations.
+        /// The collation provider `builtin` exists, and more operations support nondeterministic collations.
         ExtendedCollations,
         /// B-tree scans can skip over the values of columns that have no equality condition.
         SkipScans,
-        /// Protocol 3.2, and TLS without an SSLRequest.
+        /// The server supports protocol version 3.2, and direct TLS connections without an SSLRequest.
         ExtendedHandshake,
         /// EXPLAIN prints subplans, row counts and disabled nodes differently.
         RevisedExplain,
@@ -264,7 +267,8 @@ behaviors! {
         CopyRejectLimit,
         /// LOG_VERBOSITY of COPY may be `silent`.
         CopySilentVerbosity,
-        /// Errors of CREATE DOMAIN, routines' parameters, typed tables, PARTITION BY and ALTER COLUMN TYPE have a position.
+        /// Errors in CREATE DOMAIN, routines' parameters, typed tables, PARTITION BY and ALTER COLUMN TYPE include
+        /// their position in the statement.
         DefinitionErrorPositions,
         /// ATTACH and DETACH PARTITION reject a non-partitioned table as the wrong kind of relation.
         PartitionActionsCheckKind,
@@ -276,9 +280,10 @@ behaviors! {
         CannotValidateMessage,
         /// A built-in function that returns `void` cannot be declared with another result.
         VoidBuiltInsStayVoid,
-        /// The error about incompatible key columns says which side each is on.
+        /// The error about incompatible foreign key columns says which is in the referencing table and which in the
+        /// referenced table.
         ForeignKeyMismatchNamesSides,
-        /// The error about a child's missing NOT NULL names the child.
+        /// The error for an inheritance child that lacks a NOT NULL constraint names the child table.
         NotNullMismatchNamesChild,
         /// Types in stored expressions and subtypes of ranges need USAGE.
         ReferencedTypesNeedUsage,
@@ -306,7 +311,7 @@ behaviors! {
         InfiniteTruncChecksArguments,
         /// A date or time without delimiters may contain only digits and a decimal point.
         StrictDatetimeDigits,
-        /// The hint about the order of date fields spells `DateStyle` with capitals.
+        /// The error hint about the order of date fields spells `DateStyle` with capitals.
         CapitalizedDateStyleHint,
         /// Abbreviations of the session's time zone take precedence over the general ones.
         SessionZoneAbbreviations,
@@ -320,9 +325,9 @@ behaviors! {
         EstonianStemmer,
         /// The error about a returned column's type names the column.
         ReturnMismatchNamesColumn,
-        /// The context of an error says "PL/pgSQL expression".
+        /// The CONTEXT line of an error in a PL/pgSQL expression says "PL/pgSQL expression".
         PlpgsqlExpressionContext,
-        /// The identity of a transform has no "on".
+        /// The object identity of a transform is printed without the word "on".
         ShortTransformIdentity,
         /// `refint`'s cascade trigger propagates a new key regardless of which event it first fired for.
         RefintCascadesByEvent,
@@ -334,13 +339,14 @@ behaviors! {
         UnreadableSequencesGiveNull,
         /// ALTER CONSTRAINT rejects NOT VALID with a specific error.
         AlterConstraintNotValidError,
-        /// The error about an attribute that a constraint cannot have has a position.
+        /// The error for a constraint attribute that the constraint does not support includes its position in the
+        /// statement.
         ConstraintAttributePositions,
         /// ALTER DEFAULT PRIVILEGES takes LARGE OBJECTS.
         LargeObjectDefaultPrivileges,
         /// CREATE FOREIGN TABLE takes LIKE.
         ForeignTableLike,
-        /// Errors about WITH TIES have a position.
+        /// Errors about WITH TIES include their position in the statement.
         WithTiesPositions,
         /// When a concurrent refresh no longer finds its unique index, the error names the materialized view.
         LostRefreshKeyNamesView,

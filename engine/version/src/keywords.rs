@@ -16,12 +16,12 @@ pub enum Category {
     Reserved,
 }
 
-/// One keyword.
+/// An entry in the table of SQL keywords.
 #[derive(Clone, Copy)]
 struct Entry {
     word: &'static str,
     category: Category,
-    /// Usable as a column label without AS.
+    /// Whether the keyword can be a column label without AS.
     bare_label: bool,
 }
 

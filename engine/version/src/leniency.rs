@@ -4,20 +4,20 @@
 
 use crate::PostgresVersion;
 
-/// The cluster versions to which a leniency applies.
+/// The PostgreSQL versions of the clusters on which Redoubt accepts a construct that PostgreSQL rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LenientVersions {
-    /// Clusters of every version.
+    /// The construct is accepted on clusters of every version.
     All,
-    /// Only version 15 clusters. No release has accepted the construct on 18.
+    /// The construct is accepted only on version 15 clusters. No release has accepted it on 18.
     RefusedOn18,
-    /// Only version 15 clusters. PostgreSQL 18 itself accepts the construct.
+    /// The construct needs leniency only on version 15 clusters, because PostgreSQL 18 itself accepts it.
     ValidOn18,
 }
 
 macro_rules! leniencies {
     ($($versions:ident { $($(#[doc = $doc:literal])+ $name:ident,)* })*) => {
-        /// A construct that is only accepted while `redoubt.strict` is off.
+        /// A construct that PostgreSQL rejects, and that Redoubt accepts only while `redoubt.strict` is off.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Leniency {
             $($($(#[doc = $doc])+ $name,)*)*

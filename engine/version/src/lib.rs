@@ -28,7 +28,7 @@ pub const fn is_built_in(oid: u32) -> bool {
 /// A major version that a cluster can have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PostgresVersion {
-    /// PostgreSQL 15, the version of every cluster in format 2 or 3.
+    /// PostgreSQL 15. Every cluster whose data directory has format version 2 or 3 has this version.
     #[default]
     V15,
     /// PostgreSQL 18.

@@ -19,7 +19,8 @@ const USER_ID: u32 = 999;
 const DRAIN_S: u32 = 30;
 /// The termination grace period of an instance, which covers a switchover, draining the sessions and the shutdown.
 const INSTANCE_GRACE_S: u32 = DRAIN_S + 60;
-/// For each resource: the amount that a task requests, and the most that a task other than an import needs.
+/// For each resource: the amount that the pod of a one-off task requests, and the most that a task other than an import
+/// needs.
 const TASK_RESOURCES: [(&str, &str, &str); 2] = [("cpu", "50m", "500m"), ("memory", "128Mi", "512Mi")];
 
 /// A pod spec under construction, with its single container.
@@ -252,8 +253,8 @@ impl Manifests<'_> {
         pod
     }
 
-    /// Returns a task's pod. It is scheduled like an instance, but requests fewer resources so that it fits next to the
-    /// instances.
+    /// Returns the pod of a one-off task. It is scheduled like an instance, but requests fewer resources so that it
+    /// fits next to the instances.
     fn task(&self, suffix: &str, mut pod: PodSpec) -> Value {
         pod.pod["restartPolicy"] = json!("OnFailure");
         pod.container["resources"] = self.task_resources(matches!(suffix, "import" | "cutover"));

@@ -75,8 +75,8 @@ impl ReconcilePass<'_> {
         self.save().await
     }
 
-    /// Publishes the accepted configuration files again if a pass was interrupted while publishing other ones. This
-    /// also runs once initially, to learn which of the settings need a restart.
+    /// Sends the accepted configuration files to the cluster again if a reconcile pass was interrupted while sending
+    /// other ones. This also runs once initially, to learn which of the settings need a restart.
     pub(super) async fn restore_configuration(&mut self) -> Result {
         if self.record.progress.is_published || self.view.report.is_none() {
             return Ok(());

@@ -82,9 +82,9 @@ impl ReconcilePass<'_> {
         Ok(())
     }
 
-    /// Records the name of the snapshot or hold that a clone has in its source's archive, because the name is needed
-    /// after the last member is gone. A clone of an existing snapshot has neither, unless it is an on-demand clone,
-    /// which has a hold.
+    /// Records the name of the snapshot or retention hold that keeps a clone's data in its source's archive. The name
+    /// is needed to release it after the last member is gone. A clone of an existing snapshot has neither, unless it
+    /// reads on demand, in which case it has a hold.
     pub(super) async fn record_origin_snapshot(&mut self) -> Result {
         let spec = &self.record.spec;
         let has_one = spec.is_clone()
@@ -121,7 +121,7 @@ impl ReconcilePass<'_> {
         Err(Error::Waiting("detaching the clone".into()))
     }
 
-    /// Releases the snapshot or hold that this clone has in its source's archive.
+    /// Releases the snapshot or retention hold that keeps this clone's data in its source's archive.
     pub(super) async fn release_origin(&self) -> Result {
         let Some(task) = self.manifests().release_origin_task() else { return Ok(()) };
         match self.namespace.run_task(&task).await {

@@ -25,7 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The same thresholds as in the packaged alert rules.
+/// The replication lag, in seconds, above which a reader is reported as lagging. This and the archive's threshold match
+/// the packaged alert rules.
 const MAX_READER_LAG_S: u64 = 5;
 const MAX_ARCHIVE_LAG_S: u64 = 300;
 /// The timeout for a test write to the metadata store.
@@ -33,7 +34,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for `redoubt start` to respond to a `Describe` request.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(5);
 const HANG_REMEDY: &str = "if it is suspended, continue it with SIGCONT; otherwise stop it with --mode immediate, and start it again";
-/// A disk with less free space than this beyond its reserve is reported as nearly full.
+/// The free disk space, not counting the space kept in reserve, below which a disk is reported as nearly full.
 const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// The overall health of a cluster, ordered from best to worst.
@@ -64,7 +65,8 @@ pub(crate) struct Diagnosis {
     pub(crate) warnings: Vec<HealthIssue>,
     /// Whether any member is running in this directory.
     pub(crate) running: bool,
-    /// The command line of the directory's last start, without secrets. Earlier releases did not record it.
+    /// The command line with which the directory was last started, without secrets. `None` if it was last started by an
+    /// earlier release, which did not record it.
     pub(crate) start_command: Option<String>,
     /// Settings that were changed in the configuration files and need a restart to take effect.
     pub(crate) pending_restart: Vec<String>,
@@ -249,7 +251,7 @@ impl Findings {
         }
     }
 
-    /// Reports recorded damage, and also fills in `status.damage`.
+    /// Reports the data damage that has been recorded and not yet resolved, and stores it in `status.damage`.
     fn check_damage(&mut self, status: &mut Status) {
         // An unreadable metadata store has been reported already.
         if status.mode != TopologyKind::Machine || status.members.is_some() {
@@ -300,8 +302,8 @@ impl Findings {
         }
     }
 
-    /// Reports a nearly full disk. The writer reports a full disk only after writes have waited for a while, and not at
-    /// all if a quorum still has free space.
+    /// Reports a nearly full disk. The writer's status is not enough for this: it shows a full disk only after writes
+    /// have waited for a while, and not at all if a quorum of nodes still has free space.
     fn check_disk_space(&mut self) {
         let is_short =
             |folder: &PathBuf| matches!(redoubt_archive::bytes_to_free(folder, MIN_FREE_BYTES), Ok(1..));

@@ -43,8 +43,8 @@ fn heartbeat_key(node: u16) -> String {
     format!("instances/upgrade-heartbeat-{node}")
 }
 
-/// Runs `work` on a storage node. While an upgrade is in progress, publishes heartbeats meanwhile to show that the node
-/// is alive.
+/// Runs `work` on a storage node. If an upgrade is in progress, publishes heartbeats while `work` runs, to show that
+/// the node is alive.
 pub(crate) fn with_heartbeat<T>(metadata: Arc<dyn MetadataStore>, node: u16, work: impl FnOnce() -> T) -> T {
     let (_working, ended) = mpsc::channel::<()>();
     let beat = move || {
@@ -100,7 +100,8 @@ pub(crate) fn watch_requests(metadata: Arc<dyn MetadataStore>, node: u16) -> Res
     Ok(is_upgraded)
 }
 
-/// The command's request to the storage nodes. Dropping it withdraws the request.
+/// An upgrade request that `ctl upgrade` has published to the storage nodes through the metadata store. Dropping it
+/// withdraws the request.
 pub(super) struct NodeUpgrade {
     metadata: Arc<dyn MetadataStore>,
     upgrade: u64,

@@ -24,13 +24,14 @@ use std::path::Path;
 /// The prefix of the name of a clone's snapshot or hold. The clone's cluster ID follows it.
 const SNAPSHOT_PREFIX: &str = "clone-";
 
-/// The description of a clone's origin in the metadata store.
+/// The metadata store's record of a multi-machine clone's origin: the archive and LSN that it was cloned from.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SharedOrigin {
     archive: String,
-    /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or is read on demand.
+    /// The snapshot that was created for the clone. `None` if `archive` is itself a snapshot, or if the clone reads the
+    /// archive on demand.
     snapshot: Option<String>,
-    /// The retention hold of an on-demand clone, until it is released.
+    /// The retention hold that keeps an on-demand clone's objects in the parent's archive. `None` once it is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<HoldRef>,
     lsn: u64,
@@ -87,7 +88,8 @@ pub(crate) fn is_clone_snapshot(snapshot: &str) -> bool {
         .is_some_and(|id| id.len() == 16 && u64::from_str_radix(id, 16).is_ok())
 }
 
-/// Builds an instance's local origin, if the volume needs one and the instance does not have it yet.
+/// Builds an instance's local copy of the clone's origin (the data shared with the parent), if the volume needs it and
+/// the instance does not have it yet.
 pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
     let (dir, shared) = (&cluster.directory, Reservation::read(&*cluster.metadata()?)?.origin);
     let (folder, unfinished) = (dir.join(ORIGIN_DIR), dir.join("unfinished-origin"));
@@ -102,7 +104,8 @@ pub(crate) fn fetch_origin(cluster: &Cluster) -> Result<()> {
     Ok(File::open(dir)?.sync_all()?)
 }
 
-/// Deletes an instance's local origin once any writer has detached the volume.
+/// Deletes an instance's local copy of the clone's origin (the data shared with the parent) if the clone has been
+/// detached.
 pub(crate) fn remove_detached_origin(dir: &Path, reservation: &Reservation) {
     if reservation.origin.as_ref().is_some_and(|shared| shared.state == State::Detached) {
         let _absent_or_tried_again = fs::remove_dir_all(dir.join(ORIGIN_DIR));
@@ -136,8 +139,8 @@ pub(super) fn release_hold(metadata: &dyn MetadataStore) -> Result<()> {
         .map(drop)
 }
 
-/// Releases the retention holds of earlier attempts to create this clone. Its volume now exists, so the metadata store
-/// will never refer to another hold.
+/// Releases the retention holds left by earlier attempts to create this clone. That is safe once the clone's volume
+/// exists, because the hold recorded in the metadata store can no longer change.
 fn release_other_holds(archive: &Archive, name: &str, metadata: &dyn MetadataStore) -> Result<()> {
     let reservation = Reservation::read(metadata)?;
     if !reservation.has_data(metadata)? {

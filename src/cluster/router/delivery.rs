@@ -13,19 +13,21 @@ use redoubt_wire::ConnectionAddresses;
 use serde::{Deserialize, Serialize};
 use std::os::fd::OwnedFd;
 
-/// The most clients handed over after one offer. Their packets fit in the link's buffer.
+/// The maximum number of clients handed to an instance each time it reports that it is ready for them. This many
+/// messages fit in the socket's buffer.
 const CLIENTS_PER_OFFER: usize = 32;
 
-/// An operation that a router performs for another router or for itself. Instances are identified by their run IDs.
+/// An operation that a router performs for another router or for itself. Instances are identified by their run IDs,
+/// which are random IDs of their processes.
 #[derive(Serialize, Deserialize)]
 pub(super) enum RouterCall {
-    /// Opens a gossip stream, which lasts as long as the connection.
+    /// Turns the calling connection into a gossip stream, which lasts until the connection closes.
     Gossip,
-    /// Connects this connection to the named socket in the router's data directory.
+    /// Connects the calling connection to the named socket in the router's data directory.
     Dial(String),
-    /// A command that was run in any member's directory.
+    /// Executes a `redoubt` command that was run in a directory on another machine.
     Command(Command),
-    /// Resumes proxying the socket that was suspended under this number.
+    /// Resumes proxying a suspended socket. The number is the ID that the socket was given when it was suspended.
     Resume(u64),
     Feed {
         writer: u64,
@@ -36,7 +38,7 @@ pub(super) enum RouterCall {
     Client {
         run: u64,
         ends: Option<ConnectionAddresses>,
-        /// The calling router. Release 0.4.0 does not send it.
+        /// The ID of the calling router. Release 0.4.0 does not send it.
         router: Option<u16>,
     },
     Cancel {
@@ -50,7 +52,7 @@ pub(super) enum RouterCall {
     },
 }
 
-/// Who must be notified if a call fails. Anyone else just finds their socket closed.
+/// The party to notify if a call to a router fails. Other parties only see their socket close.
 pub(super) enum FailureRecipient {
     Nobody,
     Requester(u64),
@@ -132,7 +134,8 @@ impl Router {
         }
     }
 
-    /// Handles [`crate::cluster::link::Request::Dial`].
+    /// Handles a request to connect to a named socket on an instance's machine. See
+    /// [`crate::cluster::link::Request::Dial`].
     pub(super) fn dial(
         &self,
         instance: Option<u16>,

@@ -13,9 +13,10 @@ use std::sync::{Arc, mpsc};
 use tokio::sync::oneshot;
 
 pub(super) enum Event {
-    /// The metadata store's response to a request of the election.
+    /// The metadata store's response to a read or write made for the writer election.
     StoreResponse(Result<Option<(u64, ElectionRecord)>>),
-    /// The result of checking that the metadata store is writable, for a role change requested on this link.
+    /// The result of checking that the metadata store is writable before a role change. The number identifies the
+    /// connection that requested the change.
     StoreChecked(u64, RequestedChange, Result<()>),
     Gossip(Gossip),
     /// A call from another router, with the channel on which to report whether it was executed.

@@ -51,14 +51,16 @@ struct SavedConnection {
 }
 
 impl Handover {
-    /// Makes the new router reuse these listeners instead of binding their addresses.
+    /// Registers the handed-over listening sockets, so that the new router reuses them instead of binding their
+    /// addresses again.
     pub(crate) fn offer_listeners(&self, files: &mut HandoverFiles) -> Result<()> {
         files.take_all(&self.listeners).map(Listeners::inherit)
     }
 }
 
 impl Router {
-    /// Advances a requested handover by one step. Returns whether the router can stop now.
+    /// Performs the next step in preparing to pass the router's sockets to a re-executed process, if that was
+    /// requested. Returns whether the router can stop now.
     pub(super) fn prepare_handover(&mut self, inbox: &Inbox) -> bool {
         let limit = *self.signals.hand_over.lock();
         if !self.is_suspending {

@@ -32,16 +32,16 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// The timeout for the response to a call.
+/// The timeout for another router to respond to a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a failed call is returned to the router to be retried.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// Connections through a machine are closed after this many consecutive intervals without gossip from it. Intervals are
-/// counted rather than timed, so that a stall of this process closes nothing.
+/// How many consecutive intervals may pass without gossip from a machine before the connections through it are closed.
+/// Counting intervals instead of measuring time means that a stall of this process closes no connections.
 const SILENT_INTERVALS: u32 = 7;
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a router that has suspended a connection may take to resume it.
+/// How long this router keeps a proxied connection that another router has suspended for its restart.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The response to a call that reached no instance. Release 0.4.0 cannot parse it, and so also treats it as a
@@ -50,11 +50,12 @@ const REJECTED: bool = false;
 
 type Connection = tokio_rustls::TlsStream<TcpStream>;
 
-/// Held by every task that may own a client's socket. It signals when the task must suspend, and how long it may take
-/// to do so.
+/// The channel that signals a task to suspend its proxying before the router restarts, and gives the time allowed for
+/// that. Every task that may own a client's socket holds one.
 type SuspendSignal = watch::Receiver<Option<Duration>>;
 
-/// A suspended proxied socket, with the router at which its other end waits and the number that identifies it there.
+/// A proxied socket that was suspended for this router's restart. It comes with the address of the router that holds
+/// the other end, and the connection's ID there.
 pub(super) type SuspendedSocket<File = OwnedFd> = (File, SocketAddr, u64);
 
 pub(super) struct Peers {
@@ -72,13 +73,13 @@ pub(super) struct Peers {
     pub(super) listener: TcpListener,
     suspension: watch::Sender<Option<Duration>>,
     pub(super) suspended: Mutex<Vec<SuspendedSocket>>,
-    /// The sockets whose proxying another router has suspended, each with the time of suspension.
+    /// The proxied sockets that another router has suspended for its restart, each with the time of suspension.
     parked: Mutex<BTreeMap<u64, (OwnedFd, Instant)>>,
-    /// Its reference count tracks the proxied clients. See [`Peers::count_client`].
+    /// Counts the proxied clients through its reference count. See [`Peers::count_client`].
     clients: Arc<()>,
 }
 
-/// Completes when the router suspends. Returns the time allowed for suspending.
+/// Completes when the router suspends proxying in order to restart. Returns the time allowed for suspending.
 async fn wait_for_suspension(mut busy: SuspendSignal) -> Duration {
     busy.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default()
 }
@@ -104,8 +105,8 @@ async fn read<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<(T
 }
 
 impl Peers {
-    /// Binds the listener. Calls from other routers are served from [`Peers::resume`] on, until the returned runtime is
-    /// dropped.
+    /// Binds the listener for calls from other routers. Calls are served once [`Peers::resume`] has been called, and
+    /// until the returned runtime is dropped.
     pub(super) fn start(
         cluster: &Cluster,
         address: SocketAddr,
@@ -169,12 +170,12 @@ impl Peers {
         self.suspension.send_replace(Some(limit + CALL_TIMEOUT));
     }
 
-    /// Returns whether every task has acted on [`Peers::suspend`].
+    /// Returns whether every proxying task has stopped after a call to [`Peers::suspend`].
     pub(super) fn is_suspended(&self) -> bool {
         self.suspension.receiver_count() == 0
     }
 
-    /// Returns whether any socket is parked, which means that another router is restarting.
+    /// Returns whether another router has suspended any proxied socket, which means that it is restarting.
     pub(super) fn has_parked(&self) -> bool {
         !self.parked.lock().is_empty()
     }
@@ -184,13 +185,13 @@ impl Peers {
         Arc::strong_count(&self.clients) > 1
     }
 
-    /// Returns a guard that counts a proxied client while it lives. The purpose of a resumed connection is unknown, so
-    /// it is counted as a client.
+    /// Returns a guard that counts the call as a proxied client until the guard is dropped, or `None` if the call is
+    /// not for a client. A resumed connection is always counted, because its purpose is unknown.
     fn count_client(&self, call: &RouterCall) -> Option<Arc<()>> {
         matches!(call, RouterCall::Client { .. } | RouterCall::Resume(_)).then(|| self.clients.clone())
     }
 
-    /// Closes the parked sockets of a router that has not come back in time.
+    /// Closes the proxied sockets that another router suspended for its restart and has not resumed in time.
     pub(super) fn expire_parked(&self) {
         self.parked.lock().retain(|_, (_, since)| since.elapsed() < RESUME_TIMEOUT);
     }
@@ -219,7 +220,8 @@ impl Peers {
         }
     }
 
-    /// Makes the calls in order. The first that fails is returned to the router, along with all later ones.
+    /// Makes the calls to the router at `to`, in order. If one fails, it and all later calls are returned to the local
+    /// router as undelivered.
     pub(super) fn deliver(self: &Arc<Self>, to: SocketAddr, parcels: Vec<OutgoingCall>) {
         let (peers, busy) = (self.clone(), self.suspension.subscribe());
         self.runtime.spawn(async move {
@@ -254,9 +256,11 @@ impl Peers {
         self.check_admitted(&connection).map(|()| connection)
     }
 
-    /// Makes a call that transfers a session. Returns `None` if the session is known not to have arrived. After an
-    /// error it must not be retried: two copies of the session would run its next statement twice, and encrypt with the
-    /// same nonces.
+    /// Makes a call that transfers a session to another router. Returns `None` if the session is known not to have
+    /// arrived.
+    ///
+    /// After an error the call must not be retried, because the session may have arrived. Two copies of it would run
+    /// its next statement twice, and encrypt with the same nonces.
     async fn call_with_session(
         &self,
         to: SocketAddr,

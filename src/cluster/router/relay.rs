@@ -10,8 +10,8 @@ use tokio::net::UnixStream;
 use tokio::sync::Notify;
 
 const END: u32 = 0;
-/// The frame that suspends proxying. It is followed by the number under which the sender will resume, or by zero in an
-/// acknowledgement.
+/// The header of the frame that suspends proxying. It is followed by the ID with which the sender will resume the
+/// connection, or by zero if the frame acknowledges a suspension.
 const SUSPEND: u32 = u32::MAX;
 const HEADER_BYTES: usize = 4;
 /// The maximum frame size, which fits in one TLS record.
@@ -25,8 +25,8 @@ pub(super) enum Outcome {
     SuspendedByPeer(u64),
 }
 
-/// Proxies until both directions have ended, or either side's `suspend` completes. Each direction calls `on_end` after
-/// writing its last byte.
+/// Proxies bytes between `socket` and `connection` until both directions have ended, `suspend` completes, or the other
+/// router suspends. Each direction calls `on_end` after writing its last byte.
 pub(super) async fn run(
     socket: &mut UnixStream,
     connection: impl AsyncRead + AsyncWrite,

@@ -92,8 +92,8 @@ impl Command {
     }
 }
 
-/// Called before an instance listens at `own`. Fails if a router with the same certificate responds at the instance's
-/// previous address.
+/// Fails if another copy of this instance is running, that is, if a router with the same certificate responds at the
+/// instance's previous address. Called before the instance listens at its new address, `own`.
 pub(super) fn check_no_duplicate(machine: &Machine, own: SocketAddr) -> Result<()> {
     let last = store::routers(&machine.connect()?)?.1.remove(&machine.id);
     let Some(address) = last.filter(|last| *last != own) else { return Ok(()) };
@@ -124,8 +124,9 @@ fn connect(
     Ok((tls, socket))
 }
 
-/// Picks a router and returns it with its overview. All are queried in parallel, because some may be down. A
-/// partitioned router reports no writer, and is chosen only if no other reports one.
+/// Picks a router and returns its address and its overview of the cluster. All routers are queried in parallel, because
+/// some may be down. A router that reports a writer is preferred, because one that is cut off by a network partition
+/// reports none.
 fn choose_router(
     routers: impl Iterator<Item = SocketAddr>,
     identity: &Arc<Identity>,

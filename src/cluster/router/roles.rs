@@ -14,10 +14,11 @@ use redoubt_session::cluster::Role;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 
-/// The number of evicted readers that are remembered, for the benefit of partitioned routers.
+/// How many evicted readers the router keeps in its list, so that routers that were cut off by a network partition
+/// still learn of the evictions.
 const MAX_REMEMBERED_EVICTIONS: usize = 256;
-/// The metadata store counts as recovered after this long without a failure. One success is not enough, because a full
-/// store fails every write but no read.
+/// How long the metadata store must go without a failure to count as recovered. One success is not enough, because a
+/// full store fails every write but no read.
 const STORE_RECOVERY_MS: u64 = 1000;
 
 /// A role change that an operator can request.
@@ -85,8 +86,8 @@ impl Router {
         }
     }
 
-    /// Expels an instance by closing its link, which makes it restart. The receiving direction stays open, to detect
-    /// when it has exited.
+    /// Expels an instance from the cluster by shutting down the sending side of its connection, which makes it restart.
+    /// The receiving side stays open, to detect when the instance has exited.
     pub(super) fn expel(&mut self, run: u64) {
         if let Some(local) = self.connections.get_mut(&run) {
             (local.member, local.is_expelled) = (None, true);
@@ -103,8 +104,8 @@ impl Router {
         }
     }
 
-    /// Notifies the writer of expected readers that have gone. It would otherwise wait until the timeout for a reader
-    /// that exits before it gets a stream.
+    /// Notifies a new writer of each reader that it expects but that has left the cluster. Otherwise the writer would
+    /// wait until its timeout for a reader that exited before it got a replication stream.
     fn release_missing_readers(&mut self) {
         let Some(writer) =
             self.election.appointment().writer.filter(|run| self.connections.contains_key(run))
@@ -153,8 +154,8 @@ impl Router {
         Ok(reader.ok_or(Error::Unavailable(format!("instance-{to} is not a running reader")))?.run)
     }
 
-    /// Queues a role change behind a check that the metadata store accepts writes. Otherwise no instance could replace
-    /// the one that steps down.
+    /// Queues a role change, to begin once the metadata store is confirmed to accept writes. If it does not, no
+    /// instance could be appointed to replace the one that steps down.
     pub(super) fn request_change(&mut self, asker: u64, change: RequestedChange) {
         self.pending_changes += 1;
         let _panic_was_reported = self.store.send(Job::Check(asker, change));
@@ -186,7 +187,7 @@ impl Router {
         Ok(())
     }
 
-    /// Executes [`RouterCall::StepDown`].
+    /// Makes the local instance with run ID `run` give up its role and restart. This executes [`RouterCall::StepDown`].
     pub(super) fn step_down(&mut self, run: u64, successor: Option<u64>) -> bool {
         let member = self.serving().find(|member| member.run == run && !self.is_store_down);
         let Some(member) = member.filter(|_| self.send_to(run, &RouterMessage::StepDown, &[])) else {

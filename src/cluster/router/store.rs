@@ -43,7 +43,8 @@ struct RecordJson {
 
 struct Store {
     metadata: Arc<dyn MetadataStore>,
-    /// Set in a multi-machine cluster until enough storage nodes have joined to create a volume.
+    /// This machine's member description, while a new multi-machine cluster has too few storage nodes to create a
+    /// volume. Election requests fail during that time.
     awaits_nodes: Option<Machine>,
 }
 

@@ -14,7 +14,7 @@ pub(super) struct InstanceView {
     pub(super) member: Member,
     /// Whether the instance is alive, and is neither stepping down nor being drained.
     is_available: bool,
-    /// Whether the instance has been given a replication stream, in which case the next writer must expect it.
+    /// Whether the instance has been given a replication stream. If so, the next writer must expect it as a reader.
     pub(super) has_followed: bool,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Gossip {
     fenced_epoch: u64,
     candidate: Option<u64>,
     instances: Vec<InstanceView>,
-    /// The readers that the sender's writer has evicted.
+    /// The run IDs of the readers that the writer on the sender's machine has evicted.
     evicted: Vec<u64>,
     /// Whether the sender's machine is about to stop. Release 0.4.0 does not send this.
     #[serde(default)]
@@ -37,8 +37,8 @@ pub(super) struct Gossip {
 }
 
 impl Gossip {
-    /// Returns whether this differs from `before` in more than LSNs and counters, which can wait for the next
-    /// heartbeat.
+    /// Returns whether this gossip differs from `before` in anything other than LSNs and counters. Changes to those
+    /// alone need not be sent before the next heartbeat.
     pub(super) fn differs_materially_from(&self, before: &Self) -> bool {
         let head = |said: &Self| (said.appointment, said.has_writer, said.fenced_epoch, said.candidate);
         let role =

@@ -27,23 +27,26 @@ use std::time::{Duration, Instant};
 
 /// How often the archive is polled for new objects.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest poll interval while no new objects arrive. The interval is a tenth of the time since the last one.
+/// The longest interval between polls of the archive while no new objects arrive. Below this limit, the interval is a
+/// tenth of the time since the last object arrived.
 const MAX_IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The longest poll interval while the archive is failing. The interval is a tenth of the time since the last success,
-/// and at least [`RETRY_AFTER`].
+/// The longest interval between polls of the archive while they are failing. Below this limit, the interval is a tenth
+/// of the time since the last successful poll, and at least [`RETRY_AFTER`].
 const MAX_FAILING_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged.
 const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// The base of the time after which a promotion that allows data loss gives up on an archive that delivers nothing.
+/// The base timeout for the last fetch from the archive before a promotion that allows data loss. If the archive
+/// delivers nothing within the timeout, the promotion proceeds with the log already received.
 const FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(2);
-/// That timeout is extended by this multiple of [`State::response_time`], because a poll in progress must finish first,
-/// and objects take longer than listings.
+/// The timeout for the last fetch before a promotion is extended by this multiple of the archive's recent response
+/// time. A poll in progress must finish first, and fetching objects takes longer than listing them.
 const FINAL_FETCH_RESPONSE_FACTOR: u32 = 4;
-/// The cap on that timeout. The last poll may have spanned a hung mount or a frozen process, and then does not reflect
-/// the archive's speed.
+/// The upper limit of the timeout for the last fetch before a promotion. It is needed because a hung mount or a frozen
+/// process may have inflated the archive's measured response time.
 const MAX_FINAL_FETCH_TIMEOUT: Duration = Duration::from_secs(60);
-/// The origin is saved after this many objects, however small they are, which bounds the replay at startup.
+/// A standby saves its state to disk after replaying this many archive objects, however small they are. This limits how
+/// much must be replayed again at startup.
 const OBJECTS_PER_SAVE: u64 = 4096;
 
 /// Why a standby stops serving.
@@ -52,7 +55,8 @@ pub(super) enum StopReason {
     /// The primary was backtracked or upgraded, so all in-memory state is invalid.
     Restart,
     Promote {
-        /// When the primary was stopped, if the archive records a clean stop and has been received completely.
+        /// When the primary was stopped. Set only if the archive records a clean stop and the standby has received the
+        /// whole archive.
         stopped_at: Option<Time>,
         is_verified: bool,
         call: Option<RequestConnection>,
@@ -70,8 +74,8 @@ pub(super) struct ArchiveFollower {
     directory: PathBuf,
     /// The mode of the volume that a promotion will create.
     mode: Mode,
-    /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. They accept pages
-    /// of no other LSN.
+    /// The LSN as of which an interrupted promotion has written pages to the cluster's storage nodes. The next attempt
+    /// must use the same LSN, because the nodes reject pages as of any other.
     promoting_at: Option<Lsn>,
     state: Mutex<State>,
     changed: Condvar,
@@ -81,11 +85,11 @@ pub(super) struct ArchiveFollower {
 #[derive(Default)]
 struct State {
     status: ClusterStatus,
-    /// Since when received objects have been waiting to be replayed.
+    /// The time since which objects received from the archive have been waiting to be replayed.
     behind_since_us: Option<i64>,
     /// When the archive was last read to its end.
     last_synced_us: i64,
-    /// The primary's state, as the archive showed it at that time.
+    /// The primary's state, as recorded in the archive when it was last read to its end.
     primary: Option<ArchivedPrimaryState>,
     /// The longest wait for data during the last poll of the archive.
     response_time: Duration,
@@ -144,7 +148,8 @@ impl ArchiveFollower {
         Lsn::new(self.visible_lsn.load(Ordering::Acquire))
     }
 
-    /// Makes the origin's current state visible to new snapshots. `time` is the time of the object just applied.
+    /// Makes everything replayed so far visible to new snapshots. `time` is the time of the archive object just
+    /// applied.
     pub(super) fn make_visible(&self, time: Time) {
         let (lsn, last_commit) = (self.origin.lsn(), self.origin.last_commit());
         self.update(|state| {
@@ -154,7 +159,7 @@ impl ArchiveFollower {
         });
     }
 
-    /// Saves the origin if a save is due. Call this after each replayed object.
+    /// Saves the standby's replayed state to disk if a save is due. Call this after each replayed archive object.
     pub(super) fn save_if_due(&self) -> Result<(), ArchiveError> {
         let count = self.replayed_objects.fetch_add(1, Ordering::Relaxed) + 1;
         if count.is_multiple_of(OBJECTS_PER_SAVE) || self.origin.is_save_due() {
@@ -168,7 +173,7 @@ impl ArchiveFollower {
         self.promoting_at.unwrap_or_else(|| self.mirror.replayable_end())
     }
 
-    /// Advances the origin as far as it can be replayed. No engine may be running.
+    /// Replays all received log that can be replayed. No engine may be running.
     pub(super) fn catch_up(&self) -> Result<(), ArchiveError> {
         let end = self.replayable_end();
         while self.origin.lsn() < end {
@@ -180,8 +185,8 @@ impl ArchiveFollower {
         Ok(())
     }
 
-    /// Like [`Self::catch_up`], but also waits for more log while the origin is in the middle of a backtrack. Releases
-    /// up to 0.4.0 could leave it in that state.
+    /// Like [`Self::catch_up`], but if the replayed log ends in the middle of a backtrack, waits for more log until the
+    /// backtrack is complete. Releases up to 0.4.0 could leave a standby in that state.
     pub(super) fn catch_up_until_consistent(&self) -> Result<()> {
         self.catch_up()?;
         while self.is_within_backtrack()? {

@@ -79,8 +79,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Applies an object once no transaction is running. Conflicting sessions are ended when
-    /// `max_standby_archive_delay` has passed since `behind`.
+    /// Applies an archive object once no transaction is running. Conflicting sessions are ended when
+    /// `max_standby_archive_delay` has passed since `behind`, the time at which replay fell behind.
     fn apply_when_possible(&self, name: &ObjectName, content: &[u8], behind: Instant) {
         let apply = || {
             if let Err(error) = self.apply(name, content) {

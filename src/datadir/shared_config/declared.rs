@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// The record key that is present once the cluster has a declarative configuration.
+/// The key in the shared configuration that is present once the cluster has a declarative configuration.
 const DECLARED_KEY: &str = "declared";
 
 /// The contents of the configuration files.
@@ -44,7 +44,7 @@ impl DeclaredConfig {
         Ok(Self { settings: read(MAIN_FILE)?, rules: read(HBA_FILE)?, maps: maps.unwrap_or_default() })
     }
 
-    /// Stores this as the initial configuration of a cluster that no member can join yet.
+    /// Stores this as the initial configuration of a new cluster, before any member can join it.
     pub(crate) fn initialise(&self, store: &dyn MetadataStore) -> Result<()> {
         let (values, encryption) = (self.checked_values()?, super::encryption_of_process()?);
         let change = |record: &mut Record| {
@@ -76,8 +76,8 @@ impl DeclaredConfig {
         Ok(config::parse(&self.settings)?.into_iter().map(|line| line.name).filter(needs_start).collect())
     }
 
-    /// Validates the configuration and returns its values by record key. Sizes and paths are shared as if set by ALTER
-    /// SYSTEM.
+    /// Validates the configuration and returns its values, by their keys in the shared configuration. Sizes and paths
+    /// are shared as if set by ALTER SYSTEM.
     fn checked_values(&self) -> Result<BTreeMap<String, String>> {
         let scratch = tempfile::tempdir()?;
         let folder = format!("{}/", scratch.path().display());
@@ -109,7 +109,7 @@ impl DeclaredConfig {
     }
 }
 
-/// Sets `values` in the record, and resets all other settings.
+/// Sets `values` in the shared configuration, and resets all other settings.
 fn assign(record: &mut Record, values: &BTreeMap<String, String>, author: Author) {
     let settings = record.0.keys().filter(|key| key.starts_with(MAIN_FILE) || key.starts_with(AUTO_FILE));
     for key in settings.chain(values.keys()).cloned().collect::<BTreeSet<_>>() {

@@ -24,7 +24,8 @@ const INSTANCE_SETTINGS: &[&str] = &[
     "redoubt.writer_console_port",
     "unix_socket_directories",
 ];
-/// Sizes and paths. In `postgresql.conf` they apply only to that machine; with ALTER SYSTEM they apply to all.
+/// Settings for sizes and paths. A value in `postgresql.conf` applies only to that machine, and one set with ALTER
+/// SYSTEM applies to all machines.
 const MACHINE_SETTINGS: &[&str] = &[
     "effective_cache_size",
     "redoubt.column_cache_file_size",
@@ -44,7 +45,7 @@ const MACHINE_SETTINGS: &[&str] = &[
     "ssl_key_file",
 ];
 
-/// Returns the record key of a setting in a file, or `None` if the setting is not shared.
+/// Returns the key in the shared configuration for a setting in a file, or `None` if the setting is not shared.
 pub(super) fn key_of(file: &str, name: &str) -> Option<String> {
     let name = name.to_ascii_lowercase();
     let is_local =
@@ -100,8 +101,8 @@ impl SharedFile {
         }
     }
 
-    /// Returns whether the file is valid. Settings can only be validated all together, so the caller passes in whether
-    /// they load.
+    /// Returns whether the file is valid. The settings files can only be validated together, so for them the caller
+    /// supplies the result as `settings_load`.
     pub(super) fn is_valid(&self, settings_load: bool) -> bool {
         match self.name {
             HBA_FILE => self
@@ -116,7 +117,7 @@ impl SharedFile {
         }
     }
 
-    /// Returns the file's values for the shared keys.
+    /// Returns the file's values that are shared across the cluster, by their keys in the shared configuration.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
         if !self.has_settings() {
             return self.text.iter().map(|text| (self.name.into(), text.clone())).collect();

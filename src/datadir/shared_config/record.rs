@@ -4,20 +4,22 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The timestamp of a default value.
+/// The timestamp given to a default value in the shared configuration, so that any other value overrides it.
 pub(super) const DEFAULT_STAMP: u64 = 0;
 /// The timestamp of a value that a directory had before it began sharing its configuration. Every real change has a
 /// higher one.
 pub(super) const INHERITED_STAMP: u64 = 1;
 
-/// A versioned value. Of two entries for the same key, the greater wins.
+/// A versioned value in the shared configuration. When two entries for the same key are merged, the greater one is
+/// kept.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Microseconds since 1970, or the previous timestamp plus one if that is higher.
+    /// The time of the change in microseconds since 1970, or the previous entry's timestamp plus one if that is higher.
     pub(super) stamp: u64,
     /// The ID of the member that made the change.
     pub(super) by: u16,
-    /// The value, or `None` as a tombstone, without which an older copy would bring a removed value back.
+    /// The value, or `None` if the key was removed. The removal is recorded so that merging an older copy does not
+    /// restore the value.
     pub(super) value: Option<String>,
 }
 
@@ -58,32 +60,35 @@ impl Record {
     }
 }
 
-/// A directory's copy of the record, and the state of its files relative to that copy.
+/// A directory's local copy of the cluster's configuration, and the state of its configuration files relative to that
+/// copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Replica {
     pub(super) record: Record,
-    /// The entries that the files last matched. Any other entry is an incoming change.
+    /// The configuration entries that the local files last matched. An entry of `record` that differs from these is an
+    /// incoming change.
     applied: Record,
-    /// The values last seen in the files. Any other value is a local edit.
+    /// The values last seen in the local files. A value in the files that differs from these is a local edit.
     pub(super) seen: BTreeMap<String, String>,
-    /// Whether the directory predates the record. If so, only real changes replace the values in its files.
+    /// Whether the directory was created before the configuration was shared. If so, the values in its files are
+    /// replaced only by explicit changes, not by defaults or by other members' initial values.
     pub(super) keeps_own: bool,
     /// The archive settings on this instance's command line.
     pub(super) arguments: BTreeMap<String, String>,
 }
 
-/// The action that reconciles one key.
+/// The action that reconciles one key between a local configuration file and the cluster's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SyncAction {
-    /// The file and the record have the same value.
+    /// The local file and the cluster's configuration have the same value.
     InSync,
-    /// The values differ, and both are left as they are.
+    /// The local file and the cluster's configuration have different values, and both are left as they are.
     Keep,
-    /// The file has a local edit to publish to the record.
+    /// The local file has an edit to publish to the cluster's configuration.
     Publish,
-    /// The record has a change to write to the file. `overwrites_local` is whether the file thereby loses a value that
-    /// the cluster never had.
+    /// The cluster's configuration has a change to write to the local file. `overwrites_local` is whether this replaces
+    /// a value in the file that the cluster never had.
     Write { overwrites_local: bool },
 }
 
@@ -105,7 +110,7 @@ impl Replica {
         }
     }
 
-    /// Records that the file now matches the record for this key.
+    /// Records that the local file now matches the cluster's configuration for this key.
     pub(super) fn mark_in_sync(&mut self, key: &str) {
         self.applied.0.extend(self.record.0.get(key).map(|entry| (key.into(), entry.clone())));
         self.seen.remove(key);

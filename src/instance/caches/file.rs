@@ -23,18 +23,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const FOLDER: &str = "file_cache";
-/// The metadata key for the token of the last writer that saved an index. It distinguishes a volume from its copies.
+/// The metadata key that stores the random token of the last writer that saved a file cache index. The token
+/// distinguishes a volume from its copies.
 const TOKEN_KEY: &str = "file-cache";
 /// The cap on the file cache's default size. Its index takes 60 to 90 bytes of memory per page.
 const MAX_DEFAULT_BYTES: u64 = 16 << 30;
 /// A file cache up to this size is assumed to fit in memory.
 const ALWAYS_CACHED_BYTES: u64 = 64 << 20;
-/// The interval between saves is one second, plus one second for each this many pages. Saves therefore write at most
-/// 240 kB per second.
+/// Scales the interval between saves of the file cache's index with its size. The interval is one second plus one
+/// second per this many cached pages, so that saves write at most 240 kB per second.
 const PAGES_PER_SECOND: usize = 10_000;
-/// How often holes are punched for free blocks, however large the cache is.
+/// How often the disk space of the file cache's free blocks is released by punching holes, however large the cache is.
 const TICK: Duration = Duration::from_secs(1);
-/// How long a stopping server waits for the last save.
+/// How long a stopping server waits for the last save of the file cache's index.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that saves the index. Dropping it triggers a final save.
@@ -235,8 +236,8 @@ impl Saver {
         Ok(SavedIndex { key: self.key, token: self.token, epoch, lineage, lsn, pages }.write(&self.folder)?)
     }
 
-    /// Updates whether the files count as exceeding memory. They do once they pass half of what the kernel can cache,
-    /// which other processes also use, and until they shrink to a quarter.
+    /// Updates whether the cache files count as too large for the kernel's page cache. They count as too large once
+    /// they exceed half of its capacity, which other processes also use, and stay so until they shrink to a quarter.
     fn compare_with_memory(&mut self, pool_pages: usize) {
         let bytes: u64 = self.files.iter().flat_map(File::metadata).map(|file| file.blocks() * 512).sum();
         let part = if self.exceeds_memory { 4 } else { 2 };

@@ -16,14 +16,14 @@ const FILE: &str = "index";
 
 pub(super) struct SavedIndex {
     pub(super) key: [u8; KEY_BYTES],
-    /// A random number for each process. It is part of the page files' names, and a writer also stores it in the
-    /// cluster's metadata.
+    /// A random number that identifies the process that saved the index. It is part of the cache files' names, and a
+    /// writer also stores it in the cluster's metadata.
     pub(super) token: u64,
     /// The volume epoch of the writer that saved the index, or zero for a reader.
     pub(super) epoch: u64,
-    /// See [`super::Upstream::lineage`].
+    /// The ID of the log history that the cached pages belong to. See [`super::WriterCacheInfo::lineage_id`].
     pub(super) lineage: Option<u64>,
-    /// Every cached page includes all its records up to this LSN.
+    /// The LSN as of which the cache is current: every cached page includes all its records up to this LSN.
     pub(super) lsn: Lsn,
     pub(super) pages: Vec<CachedPage>,
 }

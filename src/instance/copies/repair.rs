@@ -40,11 +40,12 @@ pub(crate) struct CopyReport {
     pub(crate) lsn: u64,
     pub(crate) digest: u32,
     pub(crate) items: usize,
-    /// The LSN of the record that the node cannot apply.
+    /// The LSN of a log record that the node cannot apply to its copy of the page, if there is one.
     pub(crate) unapplied_lsn: Option<u64>,
-    /// The page LSN that this record expects to be applied to.
+    /// The page LSN that the record at `unapplied_lsn` expects the page to have.
     pub(crate) unapplied_follows: Option<u64>,
-    /// If requested: the slot and first bytes of each item that another copy lacks.
+    /// The slot number and first bytes of each item in this copy of the page that another copy lacks. Filled in only on
+    /// request.
     pub(crate) differing_items: Vec<(u16, String)>,
 }
 
@@ -52,9 +53,9 @@ pub(crate) struct CopyReport {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum RepairSource {
     Node(u16),
-    /// This node's copy, but only if the copies have not diverged and none is newer.
+    /// Use the given node's copy, but only if the copies have not diverged and none is newer.
     NodeIfNewest(u16),
-    /// The name of a file in `saved_pages`.
+    /// Use the page image in the named file in `saved_pages`.
     Saved(String),
 }
 

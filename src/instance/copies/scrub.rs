@@ -7,22 +7,25 @@ use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// The delay before the first step, so that a new writer can fill its caches first. It is also the delay after an
-/// error.
+/// The delay before the background comparison of page copies starts, so that a new writer can fill its caches first.
+/// The same delay follows an error.
 const START_DELAY: Duration = Duration::from_secs(60);
-/// The longest pause between requests. A small volume is therefore compared faster than the period requires.
+/// The longest pause between requests of the background comparison. Because of this limit, a small volume is compared
+/// faster than `redoubt.scrub_days` requires.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A pause lasts at least this many times as long as the preceding request, so busy nodes are queried less often.
+/// The pause after a comparison request is at least this multiple of the time that the request took, so that busy nodes
+/// are queried less often.
 const PAUSE_FACTOR: u32 = 20;
-/// The period used instead after a round that could not compare every copy.
+/// The interval before the next pass over the volume, if the last pass could not compare every copy. It replaces
+/// `redoubt.scrub_days`.
 const RETRY_PERIOD: Duration = Duration::from_secs(3600);
 
 struct Scrub {
     period: Duration,
     /// The next page to compare, or `None` before the first step.
     next_page: Option<u64>,
-    /// When the current round started at the volume's first page. The first round starts elsewhere, and has no such
-    /// time.
+    /// When the current pass over the volume started at the first page. `None` during the first pass, which starts at a
+    /// random page.
     round_begun: Option<Instant>,
     is_round_complete: bool,
 }
@@ -68,8 +71,8 @@ impl Scrub {
     }
 }
 
-/// Returns the pause that spreads the requests for the whole volume over half of the period, or a longer one if that
-/// would keep the nodes busy.
+/// Returns the pause after a request that lasted `took`. It spreads the requests for the whole volume over half of
+/// `period`, but is longer if that pace would keep the storage nodes busy.
 fn pause_after(took: Duration, period: Duration, volume_pages: u64) -> Duration {
     let requests = volume_pages.div_ceil(MAX_COMPARED_PAGES);
     period.div_f64(2.0 * requests as f64).min(MAX_PAUSE).max(took * PAUSE_FACTOR)

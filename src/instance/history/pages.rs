@@ -21,7 +21,8 @@ impl VolumePages {
         Self(engine.clone(), RelKey::main(node))
     }
 
-    /// Returns the block of a slot, if it has one. On a reader, the map page may be ahead of the known relation length.
+    /// Returns the block that stores a slot of the history, if it has one. On a reader, the slot map may refer to a
+    /// block beyond the relation length that is known so far.
     fn block_of(&self, relation: &Relation, slot: u64) -> PgResult<Option<BlockNo>> {
         if relation.nblocks() == 0 {
             return Ok(None);

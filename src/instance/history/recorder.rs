@@ -19,9 +19,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
-/// The most observations that are queued while the recorder is blocked. Further ones are dropped.
+/// The maximum number of activity samples that are queued while the history recorder is blocked. Further samples are
+/// dropped.
 const MAX_QUEUED: usize = 120;
-/// The interval after which a text that is still in use is included in the history again.
+/// The interval after which the text of a statement or plan that is still in use is written to the history again.
 const TEXT_RESEND_INTERVAL_S: u64 = 60;
 /// The interval after which a statement's plan is printed again.
 const PLAN_REFRESH_INTERVAL_S: u64 = 10;
@@ -79,7 +80,7 @@ struct Meter {
     pool: BufferPool,
     directory: PathBuf,
     last: (Instant, PoolStats),
-    /// The write throttle's totals at the last reading.
+    /// The total times for which writes had been throttled, in microseconds, as of the last reading.
     throttled_us: [u64; 4],
 }
 
@@ -137,7 +138,7 @@ fn resident_kb() -> Option<u64> {
 
 struct Recorder {
     source: SampleSource,
-    /// When each text was last included in the history.
+    /// When each statement or plan text was last written to the history.
     text_sent_at: BTreeMap<TextKey, u64>,
     /// When each statement's plan was last printed, and the plan's hash unless printing failed.
     plans: BTreeMap<StatementKey, (u64, Option<u32>)>,

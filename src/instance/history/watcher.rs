@@ -14,10 +14,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Throttling comes in bursts. It counts as over after this long without any.
+/// How many seconds without write throttling end a period of throttling. A gap is allowed because throttling comes in
+/// bursts.
 const THROTTLE_GAP_S: u64 = 10;
 
-/// A state whose start and end are both reported as events.
+/// An abnormal state of the volume, such as a node being down. Its start and its end are both reported as events.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
     NodeDown(u16),
@@ -27,7 +28,7 @@ enum Condition {
     Throttled(String),
 }
 
-/// One occurrence of a condition. Times are in seconds since the watcher started.
+/// One continuous period during which a [`Condition`] held. Times are in seconds since the watcher started.
 struct Episode {
     first_s: u64,
     last_s: u64,
@@ -44,7 +45,8 @@ struct Watcher {
 /// An event's kind, level, message and detail.
 type DetectedEvent = (EventKind, EventLevel, String, String);
 
-/// Starts the watcher thread. It watches once there is a volume, and runs until the result is dropped.
+/// Starts the thread that turns changes in the writer's status into events. It begins once this instance has a writable
+/// volume, and runs until the returned sender is dropped.
 pub(super) fn start(instance: Weak<Instance>, volume: Arc<OnceLock<Volume>>) -> io::Result<mpsc::Sender<()>> {
     let (stop, stopping) = mpsc::channel();
     let run = move || {

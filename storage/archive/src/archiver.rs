@@ -26,23 +26,25 @@ use crate::retention::ArchiveLimits;
 pub use pin::LogPin;
 use session::{ArchiveSession, Scrub};
 
-/// How often the thread polls for work, and retries after a store failure.
+/// How often the archiver thread polls for work, and retries after a failure of the object store.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a persistent failure is logged again.
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the writer records its archiving progress in the `owner` object.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);
-/// How long a server that is shutting down waits for a slow store.
+/// How long a server that is shutting down waits for the archiver when the object store is slow.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// The store is considered hung after this long without a response.
+/// The object store is considered hung after this long without a response.
 const HANG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping writer waits for the archiver when clients may be waiting for the next writer.
 const SHORT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// A request that waits for a running base backup fails only if archiving has been failing for this long.
+/// How long archiving may keep failing before a request that waits for a running base backup gets the error.
 const BASE_BACKUP_RETRY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Write throttling is lifted when the store has not responded for this long.
+/// How long write throttling stays in effect after the last response from the object store. A hung store therefore does
+/// not throttle writes forever.
 const THROTTLE_LEASE: Duration = Duration::from_secs(10);
-/// This many consecutive conflicts are retried immediately, because a deposed writer can cause a few.
+/// The number of consecutive write conflicts in the archive folder that are retried immediately. A writer that has been
+/// replaced can cause a few.
 const MAX_CONFLICT_RETRIES: u32 = 4;
 
 /// The reason why the writer is stopping.
@@ -50,7 +52,7 @@ const MAX_CONFLICT_RETRIES: u32 = 4;
 pub enum StopReason {
     /// Another writer takes over immediately and archives the remaining log.
     Handover,
-    /// This writer was asked to stop. Another takes over, unless it is being stopped too.
+    /// This writer was asked to stop. Another writer takes over, unless that one is being stopped too.
     Resign,
     /// The cluster is pausing. The next writer starts when a client connects.
     Pause,
@@ -77,7 +79,7 @@ pub trait ArchiverHost: Send + 'static {
     /// # Errors
     /// When the metadata store fails.
     fn record_folder(&self, folder: &str) -> Result<()>;
-    /// Called once the archive contains everything that earlier writers committed.
+    /// Called once the archive contains every transaction that earlier writers committed.
     fn on_caught_up(&self);
     /// Returns the identity that distinguishes this cluster from its copies.
     fn home(&self) -> ClusterHome;
@@ -86,7 +88,7 @@ pub trait ArchiverHost: Send + 'static {
 /// A request to the archiver. The response is a restorable LSN at or above the VDL at the time of the request.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub enum ArchiveRequest {
-    /// Only archive the log up to the current VDL.
+    /// Archive the log up to the current VDL, and do nothing else.
     Flush,
     /// Create a restore point with this name.
     Point(String),
@@ -94,7 +96,8 @@ pub enum ArchiveRequest {
     Base,
     /// Like `Base`, but the backup must be full, not incremental.
     FullBase,
-    /// The operator declares this cluster the primary, even if a copy of it has also claimed its archive folder.
+    /// Declare this cluster the primary on the operator's request, even if a copy of the cluster has also claimed its
+    /// archive folder.
     Claim,
     /// Archive the configuration files again, and start a full base backup unless one is in progress.
     Renew,
@@ -109,11 +112,12 @@ impl ArchiveRequest {
 /// The archiver's progress and error counters.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiverProgress {
-    /// The start of the newest restore window, or `None` until its base backup has finished.
+    /// The earliest point of the newest range that can be restored, or `None` until that range's base backup has
+    /// finished.
     pub restorable_from: Option<PointInTime>,
     /// The end of the archived log, and the last time at which that was also the end of the durable log.
     pub archived: PointInTime,
-    /// The archive's size.
+    /// The total size of the archive's objects.
     pub bytes: u64,
     /// The number of log objects that this writer has archived.
     pub archived_count: u64,
@@ -125,7 +129,7 @@ pub struct ArchiverProgress {
     pub last_failed: Option<Time>,
     /// The current error, while archiving is failing.
     pub error: Option<String>,
-    /// How many times records were discarded before they could be archived.
+    /// How many times log records were discarded before they could be archived.
     pub gap_count: u64,
     /// The total time for which writes were throttled for the archive.
     pub throttled: Duration,
@@ -135,11 +139,11 @@ pub struct ArchiverProgress {
     pub repaired_count: u64,
     /// The number of damaged objects that could not be replaced and have not expired yet.
     pub unrepaired_count: u64,
-    /// The number of bytes that the scrub has read.
+    /// The number of bytes that the scrub, the background check of archived objects, has read.
     pub scrubbed_bytes: u64,
     /// The error that prevents expiry or scrubbing, if any. The log is still archived in that case.
     pub maintenance_error: Option<String>,
-    /// Since when the thread has been working without completing an object.
+    /// When the archiver thread started its current work or last completed an object, or `None` while it is idle.
     busy_since: Option<Instant>,
 }
 
@@ -158,7 +162,8 @@ enum ArchiverMessage {
 pub struct Archiver {
     messages: Sender<ArchiverMessage>,
     status: Arc<Mutex<ArchiverProgress>>,
-    /// Held here so that the pin outlives the thread, which may exit before everything is archived.
+    /// Keeps unarchived log on the storage nodes. It is held here so that it outlives the archiver thread, which may
+    /// exit before everything is archived.
     _pin: LogPin,
 }
 
@@ -242,9 +247,9 @@ impl Archiver {
         false
     }
 
-    /// Like `stop`, for a command-line operation. If no writer follows, no client is waiting and nothing else would
-    /// archive the rest, so this waits for a slow store without a timeout. A store that is already failing gets only
-    /// the normal timeout.
+    /// Stops the archiver at the end of a command-line operation. If no other writer will start, no client is waiting
+    /// and nothing else would archive the remaining log, so this waits for a slow object store without a timeout. A
+    /// store that is already failing gets only the normal timeout of `stop`.
     pub fn stop_after_command(&self, stop: StopReason) -> bool {
         if stop != StopReason::ClusterShutdown || self.status().error.is_some() {
             return self.stop(stop);
@@ -316,8 +321,8 @@ impl Worker {
         }
     }
 
-    /// Runs `work` in the current archive session, starting one if needed. After a failure the store's contents are
-    /// unknown, so the next session starts by listing them.
+    /// Runs `work` in the current archive session, starting one if needed. A failure ends the session, because the
+    /// object store's contents are then unknown; the next session starts by listing them.
     fn with_session<'a>(
         &'a self,
         session: &mut Option<ArchiveSession<'a>>,
@@ -336,8 +341,8 @@ impl Worker {
         }
     }
 
-    /// Returns the current time and VDL. The stamp may be archived once the clock watch has no pending clock-jump
-    /// stamps.
+    /// Returns the current time and VDL as a stamp. Any pending stamps that mark a clock jump must be archived before
+    /// this one.
     fn read_clock(&self) -> Stamp {
         // Read the clock first, so that every commit acknowledged before that time is at or below this VDL.
         let (time, monotonic) = (Time::now(), self.started.elapsed());
@@ -348,7 +353,7 @@ impl Worker {
         now
     }
 
-    /// Renews the lease on write throttling. Called whenever the store is seen to be working.
+    /// Extends write throttling for another lease period. Called whenever the object store is seen to be working.
     fn renew_throttle(&self) {
         self.follower
             .set_backpressure(self.host.throttle_bytes_per_s().map(Backpressure::Archive), THROTTLE_LEASE);

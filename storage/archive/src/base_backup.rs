@@ -1,5 +1,6 @@
 //! Base backups. Each page is copied as of the time it is read, and the log written during the backup makes the copies
-//! consistent. An incremental backup reads and stores only the pages changed since its parent, a full backup, started.
+//! consistent. An incremental backup has a full backup as its parent, and stores only the pages that have changed since
+//! that backup started.
 
 use std::collections::BTreeMap;
 
@@ -25,9 +26,9 @@ const SCAN_OBJECTS: usize = 16;
 /// The format and geometry with which a restored volume is created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The format of the data directory.
+    /// The format version of the data directory.
     pub format_version: u32,
-    /// Pages in each segment.
+    /// The number of pages in each segment.
     pub segment_pages: u64,
 }
 
@@ -43,7 +44,8 @@ pub(crate) struct BaseBackupContents {
 }
 
 impl BaseBackupContents {
-    /// Returns the backup's image objects in order of parts. Pages in a later object replace those in an earlier one.
+    /// Returns the names of the objects that hold the backup's page images, ordered by page range. Pages in a later
+    /// object replace those in an earlier one.
     pub(crate) fn images(&self, base: &ObjectName) -> Vec<ObjectName> {
         match &self.objects {
             Some(objects) => objects.iter().map(|(name, _)| *name).collect(),
@@ -52,7 +54,7 @@ impl BaseBackupContents {
     }
 }
 
-/// A set of page numbers, stored as one bitmap for each non-empty part.
+/// A set of page numbers, stored as one bitmap for each range of `PART_PAGES` pages that has any.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct PageSet(BTreeMap<u64, [u64; PART_PAGES as usize / 64]>);
 
@@ -77,7 +79,7 @@ pub(crate) struct RunningBackup {
     pub(crate) name: ObjectName,
     /// The number of pages to copy. Pages added during the backup are fully covered by the log.
     page_count: u64,
-    /// For an incremental backup, the pages changed between the start of its parent and `scanned`.
+    /// For an incremental backup, the pages changed between the start of its parent backup and `scanned_lsn`.
     changed: Option<PageSet>,
     scanned: Lsn,
 }
@@ -181,12 +183,12 @@ pub(crate) fn read_images(follower: &Follower, ids: &[PageId]) -> Result<(Vec<u8
     Ok((content, highest))
 }
 
-/// Returns the page IDs of a part, in a volume that uses `page_count` pages.
+/// Returns the page IDs in one part (page range) of a volume that uses `page_count` pages.
 pub(crate) fn page_ids_of_part(part: u64, page_count: u64) -> Vec<PageId> {
     (part * PART_PAGES..page_count.min((part + 1) * PART_PAGES)).map(PageId::new).collect()
 }
 
-/// Parses and verifies the pages in an image object. They are returned still sealed.
+/// Parses and verifies the pages in an image object. They are returned sealed, that is, in their stored form.
 pub(crate) fn parse_images(name: &ObjectName, content: &[u8]) -> Result<Vec<Page>> {
     let check = |image| {
         let page = Page::from_slice(image).map_err(|error| damaged(name, error))?;

@@ -9,8 +9,8 @@ use redoubt_page::Lsn;
 use crate::name::{ObjectKind, ObjectName};
 use crate::point_in_time::{PointInTime, Time};
 
-/// Object sizes are rounded up to this, because a small file takes a whole block and a quiet server writes many small
-/// files.
+/// The file system block size to which object sizes are rounded up. A small file takes a whole block, and a nearly idle
+/// server writes many small files.
 const BLOCK_BYTES: u64 = 4096;
 
 /// A range in which every point in time can be restored.
@@ -120,8 +120,8 @@ impl Catalog {
         self.names().map(|name| name.upto).max().unwrap_or_default()
     }
 
-    /// Returns the log objects from an LSN up to the first hole. Objects of a deposed writer may overlap those of its
-    /// successor.
+    /// Returns the log objects from an LSN up to the first hole in the log. The objects of a writer that was replaced
+    /// may overlap those of its successor.
     pub(crate) fn log_from(&self, mut end: Lsn) -> impl Iterator<Item = &ObjectName> {
         self.of_kind(ObjectKind::Log).filter(move |log| {
             let goes_on = (log.after..=log.upto).contains(&end);
@@ -142,8 +142,8 @@ impl Catalog {
         Some(RestoreWindow { from: base.end(), to: ends.reduce(later)? })
     }
 
-    /// Returns an interrupted base backup, with `part` set to its number of finished parts, and the end of the log
-    /// since it started.
+    /// Returns the name of an interrupted base backup, if there is one, and the end of the log that has been archived
+    /// since it started. The name's `part` is the number of finished parts.
     pub(crate) fn unfinished_base(&self) -> Option<(ObjectName, PointInTime)> {
         let first = self.of_kind(ObjectKind::Images).next_back()?.images(0);
         let end = self.log_from(first.after).last()?.end();

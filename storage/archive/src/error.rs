@@ -9,7 +9,7 @@ use crate::name::ObjectName;
 /// An error in reading or writing an archive.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The store is unreachable or full, or rejected the request.
+    /// The object store is unreachable or full, or rejected the request.
     #[error("archive \"{place}\": {reason}")]
     Store {
         /// The archive's location.
@@ -17,7 +17,7 @@ pub enum ArchiveError {
         /// The store's error message.
         reason: String,
     },
-    /// The folder has changed since this writer last wrote to it.
+    /// The archive folder has changed since this writer last wrote to it.
     #[error("archive \"{0}\" was changed by another writer, or has lost objects")]
     Conflict(String),
     /// An object is corrupt or missing.

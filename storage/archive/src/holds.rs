@@ -12,11 +12,11 @@ use crate::point_in_time::Time;
 use crate::restore::Archive;
 use crate::store::Store;
 
-/// How long an unconfirmed hold lasts. It can be confirmed only during the first half of this time, which tolerates
-/// hours of clock skew.
+/// How long a retention hold lasts if the creation of its clone never finishes and confirms it. A hold can be confirmed
+/// only during the first half of this time, which tolerates hours of clock skew.
 const UNCONFIRMED_HOLD_TTL: Duration = Duration::from_secs(86_400);
 
-/// A retention hold that a clone has placed on an archive.
+/// A clone's marker in an archive that keeps the objects that the clone reads from expiring.
 pub struct RetentionHold {
     /// When the hold was created. This also identifies it.
     pub time: Time,

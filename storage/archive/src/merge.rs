@@ -14,18 +14,19 @@ use crate::store::Store;
 
 /// How many objects of one level are merged into one object of the next level.
 const FAN_IN: usize = 64;
-/// The minimum number of objects to merge, used when a large object follows them.
+/// The minimum number of objects in a merge. Fewer than `FAN_IN` are merged when the next object cannot be included,
+/// for example because it is large.
 const MIN_FAN_IN: usize = 4;
 const LEVELS: u64 = 2;
 /// How many of the newest log objects are never merged, because standbys and new snapshots read them.
 const UNMERGED_TAIL_OBJECTS: usize = 64;
 /// Objects of this size or larger are not merged.
 const LARGE_BYTES: u64 = 512 << 10;
-/// A merge ends with the object that brings its records to this size.
+/// The target size of a merged object. No more objects are added to a merge once its records reach this size.
 const MERGED_BYTES: usize = 16 << 20;
 
-/// Returns the next run of objects to merge, and the level of the result. The first object is not empty, and each
-/// starts at or before the end of the previous one.
+/// Returns the next consecutive log objects to merge, and the merge level of the result. The first object is not empty,
+/// and each starts at or before the end of the previous one.
 pub(crate) fn next_run(
     catalog: &Catalog,
     unreadable: &BTreeSet<ObjectName>,

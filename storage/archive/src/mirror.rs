@@ -1,5 +1,5 @@
-//! A standby's local copy of its primary's log. It is stored next to the standby's origin, which can then advance to
-//! the end of the copy without the archive.
+//! A standby's local copy of its primary's log. It is stored next to the standby's origin (its image of the primary's
+//! pages), so that the log can be applied to the origin without access to the archive.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::store::Store;
 /// The primary's state according to the archive, after all available log has been received.
 #[derive(Clone, Copy, Debug)]
 pub struct ArchivedPrimaryState {
-    /// Every commit before this time, by the primary's clock, has been received.
+    /// The time, by the primary's clock, before which every commit has been received.
     pub complete_at: Time,
-    /// Whether the primary was cleanly stopped at that time, with no known restart since.
+    /// Whether the primary was cleanly stopped at `complete_up_to_time`, with no known restart since.
     pub is_stopped: bool,
     /// Whether the primary is presumed to be running, and so should send heartbeats while idle.
     expects_heartbeats: bool,
@@ -48,7 +48,7 @@ pub struct LogMirror {
     /// page's format.
     is_backtracking: fn(&Page) -> bool,
     end: Mutex<ReceivedEnd>,
-    /// The received log objects that have not been applied to the origin yet.
+    /// The received log objects that have not been applied to the standby's pages yet.
     waiting: Mutex<VecDeque<ObjectName>>,
 }
 
@@ -91,8 +91,8 @@ fn find_backtrack_markers(content: &[u8], is_backtracking: fn(&Page) -> bool) ->
 }
 
 impl LogMirror {
-    /// Opens the mirror, resuming from the log in the origin's directory. `source` is the primary's archive folder,
-    /// which is not accessed yet.
+    /// Opens the standby's copy of the log, resuming from the log objects in the directory of `origin`. `source` is the
+    /// primary's archive folder, which is not accessed yet.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -126,8 +126,9 @@ impl LogMirror {
         self.end.lock().last
     }
 
-    /// Returns the LSN up to which the origin may advance: the end of [`LogMirror::last`], but not into a backtrack
-    /// whose end has not been received. That end may never arrive, and an origin cannot move back.
+    /// Returns the LSN up to which the standby may apply the log. This is the end of the last received object or, if
+    /// that lies within a backtrack, the LSN before the backtrack. The rest of the backtrack may never arrive, and
+    /// applied log cannot be undone.
     pub fn replayable_end(&self) -> Lsn {
         let end = *self.end.lock();
         end.before_backtrack.unwrap_or(end.last.upto)
@@ -139,12 +140,12 @@ impl LogMirror {
     }
 
     /// Copies new log objects from the archive, and calls `received` after each. While a new writer is taking over the
-    /// folder, the latest objects may still be fenced off, so they are copied only if `is_last_call` is set, as for a
-    /// promotion.
+    /// archive folder, it may still invalidate the latest objects. In that state objects are copied only if
+    /// `is_last_call` is set, as for a promotion.
     ///
     /// # Errors
-    /// When a store fails, an object is damaged, the archived log continues only after a gap, or the primary has
-    /// stopped using the archive.
+    /// When an object store fails, an object is damaged, the archived log continues only after a gap, or the primary
+    /// has stopped using the archive.
     pub fn receive(&self, is_last_call: bool, received: impl Fn()) -> Result<ArchivedPrimaryState> {
         let (_turn, source, last) =
             (self.receive_lock.lock(), Store::open(self.source.clone())?, self.last());
@@ -210,14 +211,14 @@ impl LogMirror {
         }
     }
 
-    /// Returns the next log object and its records above the origin's LSN, both truncated at
+    /// Returns the next log object to apply, and its records that have not been applied yet, both truncated at
     /// [`LogMirror::replayable_end`].
     ///
     /// # Errors
     /// When the object cannot be read.
     ///
     /// # Panics
-    /// When the origin has already reached that LSN.
+    /// When the log has already been applied up to that LSN.
     pub fn next(&self) -> Result<(ObjectName, Vec<u8>)> {
         let (lsn, mut waiting) = (self.origin.lsn(), self.waiting.lock());
         while waiting.pop_front_if(|name| name.upto <= lsn).is_some() {}

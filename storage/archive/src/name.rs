@@ -15,9 +15,9 @@ pub enum ObjectKind {
     /// The manifest of a base backup whose pages were read between `after` and `upto`, into `part` objects.
     #[default]
     Base,
-    /// Sealed pages of the base backup with the same `after`, `epoch` and `serial`.
+    /// Page images of the base backup whose name has the same `after`, `epoch` and `serial`.
     Images,
-    /// The name of a restore point at `upto`.
+    /// An object that stores the name of a restore point at `upto`.
     Point,
     /// The log records in `(after, upto]`. No commit above `upto` was acknowledged before `time`.
     Log,
@@ -25,18 +25,20 @@ pub enum ObjectKind {
     Gap,
     /// The configuration files as they were at `upto`.
     Files,
-    /// In an origin: the log records up to `upto` for the pages of one `part`.
+    /// The log records up to `upto` for the pages of one page range, `part`. Stored in an origin (a point-in-time image
+    /// of a volume).
     Changes,
-    /// In an origin: the list of objects that make up each part as of `upto`.
+    /// The list of objects that make up each page range of an origin (a point-in-time image of a volume) as of `upto`.
     Index,
     /// The end LSNs and times of the objects that were merged into the log object with the same name.
     Times,
-    /// An empty marker: a clone still reads from the base backup whose name matches except for `time`, and from that
-    /// backup's head.
+    /// A retention hold: an empty object that shows that a clone still reads from a base backup and from the sorted log
+    /// after it (its head). The backup's name matches the hold's except for `time`.
     Hold,
-    /// The location of the clone that owns the hold with the same name. Written once the clone has been created.
+    /// The location of the clone that owns the retention hold with the same name. Written once the clone has been
+    /// created.
     Clone,
-    /// The names and sizes of the log objects that start below `after`.
+    /// A saved listing: the names and sizes of the log objects that start below `after`.
     Listing,
 }
 
@@ -72,9 +74,10 @@ pub struct ObjectName {
     pub upto: Lsn,
     /// The epoch of the writer that wrote the object.
     pub epoch: VolumeEpoch,
-    /// A counter of that writer's write attempts, so that no name is used twice.
+    /// The number of the writer's attempt to write an object, so that no name is used twice.
     pub serial: u64,
-    /// A part number, part count or flag, depending on `kind`. See [`ObjectKind::Base`] and [`ObjectName::is_final`].
+    /// A part number, part count or flag, depending on `kind`. See [`ObjectKind::BaseBackup`] and
+    /// [`ObjectName::is_last_before_shutdown`].
     pub part: u64,
     /// The object's timestamp.
     pub time: Time,
@@ -82,8 +85,8 @@ pub struct ObjectName {
     pub parent: Option<FullBackupId>,
 }
 
-/// Identifies the images of a full base backup. They outlive its manifest for as long as an incremental backup needs
-/// them.
+/// Identifies the image objects of a full base backup. They are kept after its manifest has been deleted, for as long
+/// as an incremental backup needs them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FullBackupId {
     after: Lsn,
@@ -126,12 +129,13 @@ impl ObjectName {
             && (other.upto, other.epoch, other.serial) <= (self.upto, self.epoch, self.serial)
     }
 
-    /// Returns the name of the `Times` object that accompanies this merged log object.
+    /// Returns the name of the [`ObjectKind::MergedTimes`] object that accompanies this merged log object.
     pub(crate) fn times_name(&self) -> Self {
         Self { kind: ObjectKind::Times, ..*self }
     }
 
-    /// Whether this is an image object of a base backup, as opposed to one written by an origin.
+    /// Whether this object holds page images of a base backup, as opposed to page images that were produced later by
+    /// applying the log.
     pub(crate) fn is_base_backup_images(&self) -> bool {
         self.kind == ObjectKind::Images && self.time == Time(0)
     }
@@ -156,7 +160,8 @@ impl ObjectName {
         })
     }
 
-    /// Returns the parent that an incremental base backup taken after this one would have.
+    /// Returns the ID of this backup if it is full, or otherwise of its parent. The next incremental backup would have
+    /// that backup as its parent.
     pub(crate) fn as_parent(&self) -> FullBackupId {
         let Self { after, epoch, serial, part, time, .. } = self.full_backup();
         FullBackupId { after, epoch, serial, parts: part, time }
@@ -167,8 +172,8 @@ impl ObjectName {
         self.parent.filter(|parent| part < parent.parts).map(|_| self.full_backup().images(part))
     }
 
-    /// Returns all image objects that this base backup may have, in order of parts. Pages in a later object replace
-    /// those in an earlier one.
+    /// Returns the names of all image objects that this base backup may have, ordered by page range. Pages in a later
+    /// object replace those in an earlier one.
     pub(crate) fn possible_images(&self) -> impl Iterator<Item = Self> {
         (0..self.part).flat_map(|part| self.parent_images(part).into_iter().chain([self.images(part)]))
     }

@@ -33,22 +33,22 @@ use published::PublishedOrigin;
 pub use source::HoldRef;
 use source::OriginSource;
 
-/// Buffered records are saved, grouped by part, when they reach this size.
+/// The amount of log records that an origin buffers in memory before it saves them, grouped by page range.
 const MAX_UNSAVED_BYTES: usize = 64 << 20;
-/// A possible commit record whose time is this many seconds before its log object's is ignored, to avoid unpacking a
-/// part just to check it.
+/// The maximum number of seconds by which a commit's time can plausibly precede the time of its log object. A record
+/// with an older time is assumed not to be a commit, which avoids loading its page just to check.
 const MAX_COMMIT_AGE_S: u64 = 365 * 86_400;
 
 /// A point-in-time image of another volume, from which a clone or standby reads pages. Any thread may read pages; only
 /// one at a time may advance or save it.
 pub struct Origin {
     pub(crate) store: Store,
-    /// Where to read the objects that are not in `store`.
+    /// The archive from which the origin reads the objects that are not in `store`.
     source: Option<OriginSource>,
     state: Mutex<OriginState>,
 }
 
-/// The content of an [`ObjectKind::OriginIndex`] object.
+/// The content of an [`ObjectKind::Index`] object: the list of objects that make up an origin.
 #[derive(Clone, Serialize, Deserialize)]
 struct OriginIndex {
     manifest: Manifest,
@@ -56,16 +56,17 @@ struct OriginIndex {
     #[serde(default)]
     base: Option<ObjectName>,
     last_commit_us: Option<i64>,
-    /// Like `last_commit_us`, but time marks also count as commits.
+    /// The time of the last commit, or of the last time mark (a record that dates changes made without a commit).
     #[serde(default)]
     last_change_us: Option<i64>,
-    /// The objects of each part: its image objects, if any, followed by its change objects in log order.
+    /// The objects of each page range: its image objects, if any, followed by its change objects in log order.
     parts: BTreeMap<u64, Vec<ObjectName>>,
-    /// The retention hold of a clone that has not fetched all its objects yet.
+    /// The retention hold that keeps the archive's objects from expiring until this clone has fetched them all.
     #[serde(default)]
     held: Option<HoldRef>,
-    /// Set instead of `held` for a published origin, because the hold in `held` is released as soon as one directory
-    /// has all objects.
+    /// Set instead of `held` if the origin was published in the archive for several machines to read. The retention
+    /// hold in `held` is released as soon as one directory has fetched all objects, when other machines may still need
+    /// them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     published: Option<PublishedOrigin>,
 }
@@ -100,7 +101,7 @@ impl OriginIndex {
         Ok((store.get_json(&name)?, name.upto))
     }
 
-    /// Writes this index as the store's newest, at the same LSN as the previous one.
+    /// Writes this index to `store` so that it replaces the newest one, at the same LSN.
     fn supersede(&self, store: &Store) -> Result<ObjectName> {
         let last = Self::newest_name(store)?;
         let name = ObjectName { part: last.part + 1, ..last };
@@ -116,20 +117,21 @@ impl OriginIndex {
 struct OriginState {
     index: OriginIndex,
     lsn: Lsn,
-    /// For each part, the records that have not been saved in an object yet.
+    /// For each part (page range), the log records that have not been saved in an object yet.
     unsaved: BTreeMap<u64, Vec<u8>>,
-    /// The parts that have been unpacked into `pages`, which are current as of `lsn`.
+    /// The parts (page ranges) whose pages have been loaded into `pages`, where they are current as of `lsn`.
     unpacked: BTreeSet<u64>,
     pages: ScratchPages,
 }
 
 impl Origin {
-    /// Creates an origin in a new directory. It is independent of the archive unless the plan is
-    /// [`RestorePlan::on_demand`]; in that case an older base backup is used if the best one is missing an object. Call
-    /// [`Origin::abandon`] before removing the directory, even after an error.
+    /// Creates an origin, a point-in-time image of the archived volume, in a new directory. It is independent of the
+    /// archive unless the plan was made with [`RestorePlan::with_on_demand`]; in that case an older base backup is used
+    /// if the best one is missing an object. Call [`Origin::abandon`] before removing the directory, even after an
+    /// error.
     ///
     /// # Errors
-    /// When a store fails, or the log is damaged. Images are checked when they are read.
+    /// When an object store fails, or the log is damaged. Images are checked when they are read.
     pub fn create(
         archive: &Archive,
         plan: &RestorePlan,
@@ -185,8 +187,8 @@ impl Origin {
         origin.save().map(|()| origin)
     }
 
-    /// Creates a temporary origin that reads from the archive and is not saved. The log after the checkpoint spills to
-    /// `directory` if it is long.
+    /// Creates a temporary point-in-time image that reads from the archive and is not saved. If much log must be
+    /// applied to reach the target, it spills to `directory`.
     pub(crate) fn create_temporary(
         archive: &Archive,
         plan: &RestorePlan,
@@ -211,7 +213,7 @@ impl Origin {
         origin.advance_to_target(archive, plan, commit_time, Self::save, progress).map(|()| origin)
     }
 
-    /// Advances to a plan's target. Calls `save` whenever the record buffer is full.
+    /// Applies the archived log up to a plan's target. Calls `save` whenever the record buffer is full.
     fn advance_to_target(
         &self,
         archive: &Archive,
@@ -268,7 +270,7 @@ impl Origin {
     /// Reads a page of the origin.
     ///
     /// # Errors
-    /// When an object of the page's part is damaged, or the temporary file fails.
+    /// When an object that covers the page is damaged, or the temporary file fails.
     pub fn page(&self, id: PageId) -> Result<Page> {
         let mut state = self.state.lock();
         self.unpack(&mut state, id.get() / PART_PAGES)?;
@@ -281,7 +283,8 @@ impl Origin {
         state.index.parts.keys().chain(state.unsaved.keys()).max().map_or(0, |last| last + 1)
     }
 
-    /// Returns the sealed pages of a part, omitting those that were never written. The pages are not cached.
+    /// Returns the pages of one part (page range) in their stored form, omitting those that were never written. The
+    /// pages are not cached.
     pub(crate) fn read_part(&self, part: u64) -> Result<Vec<Page>> {
         self.assemble_current(&self.state.lock(), part)
     }
@@ -371,7 +374,8 @@ impl Origin {
         Ok(())
     }
 
-    /// Builds the sealed pages of a part from its objects and unsaved records, omitting pages that were never written.
+    /// Builds the pages of one part (page range) from its objects and unsaved log records. Returns them in their stored
+    /// form, omitting pages that were never written.
     fn assemble(&self, part: u64, objects: &[ObjectName], unsaved: &[u8]) -> Result<Vec<Page>> {
         let mut pages = BTreeMap::new();
         let change = |pages: &mut BTreeMap<PageId, Page>, name: &ObjectName, content: &[u8]| -> Result<()> {

@@ -17,10 +17,11 @@ const OBJECT: &str = "owner";
 pub(crate) struct Owner {
     pub(crate) record: OwnerRecord,
     pub(crate) heartbeat: Heartbeat,
-    /// The valid saved listing. A deposed writer cannot change this field.
+    /// The name of the valid saved listing, an object that lists the older log objects. A writer that has been replaced
+    /// cannot change this field.
     pub(crate) listing: Option<ObjectName>,
-    /// Whether the object was damaged. It is then treated as missing, so that it cannot block a restore, and the next
-    /// writer replaces it.
+    /// Whether the `owner` object was damaged. It is then treated as missing, so that it cannot block a restore, and
+    /// the next writer replaces it.
     pub(crate) is_damaged: bool,
     version: Option<Version>,
 }
@@ -38,7 +39,8 @@ pub(crate) struct Heartbeat {
 
 #[derive(Serialize, Deserialize)]
 struct StoredOwner {
-    /// A random value. The object's version is derived from its content, which must therefore never repeat.
+    /// A random value that makes every write unique. The object's version is derived from its content, so the content
+    /// must never repeat.
     nonce: u64,
     /// The owning writer's token, epoch and cluster identity.
     owner: Option<(u64, u64, [u64; 3])>,
@@ -85,7 +87,7 @@ impl Owner {
         Ok(Self { record, heartbeat: stored.heartbeat, listing: stored.listing, is_damaged: false, version })
     }
 
-    /// Fails with `Conflict` if the object has changed since it was read.
+    /// Writes the `owner` object. Fails with `Conflict` if the object has changed since it was read.
     pub(crate) fn write(&mut self, store: &Store) -> Result<()> {
         let record = &self.record;
         let stored = StoredOwner {
@@ -105,8 +107,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Removes the fenced-off log and gap objects of deposed writers from a catalog, and returns them. Other kinds of
-    /// object refer only to log that their writer had confirmed as archived.
+    /// Removes from a catalog the log and gap objects that a replaced writer wrote after it was fenced off, and returns
+    /// them. Other kinds of object stay, because they refer only to log that their writer had confirmed as archived.
     pub(crate) fn remove_fenced(&self, catalog: &mut Catalog) -> Vec<ObjectName> {
         let log = catalog.of_kind(ObjectKind::Log).chain(catalog.of_kind(ObjectKind::Gap));
         let void: Vec<_> =

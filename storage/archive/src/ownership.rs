@@ -20,10 +20,11 @@ use crate::restore::CommitTime;
 use crate::store::{Store, VOLUME_PREFIX};
 
 pub(crate) const KEY: &str = "archive";
-/// How many log objects are searched for a commit that proves that the archive belongs to this volume's history.
+/// How many log objects are searched for a commit that also exists in the volume, which proves that the archive belongs
+/// to this volume's history.
 const LINEAGE_SEARCH_OBJECTS: usize = 64;
 
-/// The archive claim as stored in the metadata store. Format 3 wrote only the first two fields.
+/// The metadata store's record of which archive folder the cluster uses. Format 3 wrote only the first two fields.
 #[derive(Serialize, Deserialize)]
 struct StoredClaim {
     folder: String,
@@ -43,7 +44,7 @@ pub(crate) struct OwnedFolder {
     pub(crate) garbage: Vec<ObjectName>,
     /// The object that was written last.
     previous: Option<ObjectName>,
-    /// The saved listing that the next writer may rely on.
+    /// The name of the object that lists the older log objects, if the next writer may rely on it.
     listing: Option<ObjectName>,
     core: OwnershipCore,
 }
@@ -124,7 +125,7 @@ impl OwnedFolder {
         }
     }
 
-    /// Adds an object. Every later owner will find it.
+    /// Adds an object to the folder. After success, every later owner of the folder will find the object.
     pub(crate) fn put(&mut self, name: ObjectName, content: &[u8]) -> Result<()> {
         self.invalidate_listing(&[name])?;
         let bytes = self.store.put(&name, content)?;
@@ -171,8 +172,8 @@ impl OwnedFolder {
         Ok(())
     }
 
-    /// Updates the `owner` object. Also clears a `Moved` departure: since the owner is still running, it was a copy
-    /// that moved.
+    /// Applies `change` to the folder's `owner` object. Also clears any record that the cluster has moved to another
+    /// folder: this writer is still running here, so the cluster that moved was a copy.
     pub(crate) fn update_owner(&self, change: impl FnOnce(&mut Owner)) -> Result<()> {
         let mut owner = self.confirm_ownership()?;
         owner.record.departure.take_if(|departure| *departure == Departure::Moved);
@@ -208,10 +209,11 @@ pub fn has_object(folder: &Location, name: &ObjectName) -> Result<bool> {
     Store::open_if_exists(folder.clone())?.map_or(Ok(false), |store| store.has(name))
 }
 
-/// Records in a folder, for its standbys, that the writer of this epoch archives elsewhere or not at all.
+/// Records in an archive folder that the writer of this epoch archives elsewhere or not at all, so that standbys that
+/// read the folder can detect it.
 ///
 /// # Errors
-/// When the store fails.
+/// When the object store fails.
 pub fn record_departure(folder: &Location, epoch: VolumeEpoch) -> Result<()> {
     let store = Store::open(folder.clone())?;
     let mut owner = Owner::read(&store)?;
@@ -253,8 +255,8 @@ fn list_owner_records(location: &Location) -> Result<Vec<(u64, OwnerRecord)>> {
     Ok(found)
 }
 
-/// Compares the archived log with the volume's, back to the last commit. That commit's timestamp cannot occur in any
-/// other history.
+/// Checks whether the archive belongs to this volume's history, by comparing the archived log with the volume's, back
+/// to the last commit. One commit is enough, because its timestamp cannot occur in any other history.
 fn check_lineage(
     store: &Store,
     catalog: &Catalog,

@@ -39,7 +39,8 @@ impl fmt::Display for Time {
 impl FromStr for Time {
     type Err = &'static str;
 
-    /// Rejects a time without a UTC offset, because guessing the wrong time zone would restore the wrong data.
+    /// Parses a timestamp. Rejects one without a UTC offset, because guessing the wrong time zone would restore the
+    /// wrong data.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim().replace("UTC", "Z").replace('T', " ");
         let read = |format| DateTime::parse_from_str(&text, format).ok();
@@ -49,7 +50,7 @@ impl FromStr for Time {
     }
 }
 
-/// An LSN in the form of `pg_lsn`. It is also read from the plain number that `ctl status` shows.
+/// An LSN that is formatted like `pg_lsn`. It can also be parsed from the plain number that `ctl status` shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PgLsn(pub Lsn);
 

@@ -21,20 +21,21 @@ pub(crate) const MISSING_CONFIG_FILES_MESSAGE: &str = "the archived configuratio
 /// A progress callback, called with the amount of work done and the total.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// Extracts a commit time from a record, with the kind that the record's page must have for it to be a commit. Supplied
-/// by the engine. A time in a record of page 0, whatever the kind, marks a change made without a commit.
+/// A function, supplied by the engine, that extracts a possible commit time from a log record. The record is a commit
+/// only if its page has the returned kind. A time in a record of page 0, whatever the kind, dates a change made without
+/// a commit.
 pub type CommitTime = fn(&RecordRef<'_>) -> Option<(PageKind, Time)>;
 
 /// Where a restore stops.
 #[derive(Clone, Debug)]
 pub enum RestoreTarget {
-    /// At the end of the archive.
+    /// Stop at the end of the archive.
     Latest,
-    /// Before the first commit or time mark later than this time.
+    /// Stop before the first commit, or other timestamped change, that is later than this time.
     Time(Time),
-    /// At the last consistency point at or below this LSN.
+    /// Stop at the last consistency point at or below this LSN.
     Lsn(Lsn),
-    /// At the newest restore point of this name.
+    /// Stop at the newest restore point with this name.
     Name(String),
 }
 
@@ -56,7 +57,8 @@ pub struct RestorePlan {
     pub(crate) bases: Vec<ObjectName>,
     /// No record above this LSN is applied.
     pub(crate) upto: Lsn,
-    /// Replay also stops at the first commit or time mark that is above this LSN and later than this time.
+    /// For a restore to a time: replay stops at the first commit, or other timestamped change, that is above this LSN
+    /// and later than this time.
     until: Option<(Lsn, Time)>,
     /// The object that holds the configuration files.
     pub(crate) files: Option<ObjectName>,
@@ -69,7 +71,8 @@ impl RestorePlan {
         Self { bases: vec![base], upto, until: None, files: None, is_on_demand: false }
     }
 
-    /// Whether a mini-transaction that ends at `cpl`, and may have a time, is beyond the target.
+    /// Whether a mini-transaction that ends at `cpl` is beyond the restore target. `time` is its timestamp, if it has
+    /// one.
     pub(crate) fn excludes(&self, cpl: Lsn, time: Option<Time>) -> bool {
         cpl > self.upto || self.until.is_some_and(|(from, until)| cpl > from && time > Some(until))
     }
@@ -79,7 +82,8 @@ impl RestorePlan {
         self.bases[self.bases.len() - 1]
     }
 
-    /// Sets whether a clone leaves its objects in the archive until [`crate::Origin::fetch_rest`] is called.
+    /// Sets whether a clone reads its objects from the archive on demand, until
+    /// [`crate::Origin::fetch_remaining_objects`] copies them.
     pub fn on_demand(self, is_on_demand: bool) -> Self {
         Self { is_on_demand, ..self }
     }
@@ -88,9 +92,10 @@ impl RestorePlan {
 /// How the catalog is built when an archive is opened for reading.
 #[derive(Clone, Copy, Debug)]
 pub enum CatalogSource {
-    /// By listing all objects in the store.
+    /// List all objects in the store.
     Store,
-    /// From the manifests and the saved listing, for older objects. A lost object is then noticed only when it is read.
+    /// Take the names of older objects from the manifests and the saved listing, and list only the newer ones. A lost
+    /// object is then noticed only when it is read.
     SavedListing,
 }
 

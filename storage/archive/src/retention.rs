@@ -19,20 +19,21 @@ const RETENTIONS_PER_FULL: u32 = 7;
 pub struct ArchiveLimits {
     /// How long a durable record may wait to be archived.
     pub interval: Duration,
-    /// How far back the restore window should reach, subject to `size_bytes`.
+    /// How far back the restore window should reach, subject to `max_size_bytes`.
     pub retention: Duration,
     /// The size limit of the archive, which takes precedence over `retention`.
     pub size_bytes: u64,
-    /// The amount of new log after which the head is advanced. 0 disables heads.
+    /// The amount of new log after which the archive's head (a copy of the log, sorted by page for clones) is updated.
+    /// 0 disables heads.
     pub head_lag_bytes: u64,
-    /// The rate at which the scrub reads objects back. 0 disables the scrub.
+    /// The rate at which the scrub, a background integrity check, reads archived objects back. 0 disables the scrub.
     pub scrub_bytes_per_s: u64,
 }
 
 impl ArchiveLimits {
     /// Whether the log since the last base backup is large or old enough for a new backup. The size threshold is at
-    /// least the size of the last full backup, so that even with a small limit, pages are not copied faster than they
-    /// change.
+    /// least the size of the last full backup, so that a small archive size limit does not cause pages to be copied
+    /// faster than they change.
     pub(crate) fn is_base_due(&self, catalog: &Catalog, now: Stamp) -> bool {
         let Some(base) = catalog.of_kind(ObjectKind::Base).next_back() else { return true };
         let log_bytes = log_bytes_since(catalog, base);
@@ -43,7 +44,8 @@ impl ArchiveLimits {
             || (is_old && log_bytes > 0)
     }
 
-    /// Returns the parent for a new base backup with `parts` parts, or `None` if the backup should be full.
+    /// Returns the full backup on which to base a new incremental backup, or `None` if the new backup should be full.
+    /// `parts` is the volume's number of page ranges.
     pub(crate) fn choose_parent(&self, catalog: &Catalog, parts: u64, now: Time) -> Option<FullBackupId> {
         let base = catalog.of_kind(ObjectKind::Base).next_back()?;
         let changed_bytes =
@@ -54,8 +56,9 @@ impl ArchiveLimits {
         (is_near && apart < self.retention * RETENTIONS_PER_FULL).then(|| base.as_parent())
     }
 
-    /// Returns the oldest base backup and the log that only it needs, manifest first, if they may be deleted. The last
-    /// two backups are never deleted because of size, or the restore window would shrink to nothing after each backup.
+    /// Returns the objects that may be deleted next: the manifest of the oldest base backup, followed by the log that
+    /// only this backup needs. The last two backups are never deleted because of size, or the restore window would
+    /// shrink to nothing after each backup.
     pub(crate) fn expired_objects(&self, catalog: &Catalog, now: Stamp) -> Vec<ObjectName> {
         let bases: Vec<_> = catalog.of_kind(ObjectKind::Base).collect();
         let [oldest, next, newer @ ..] = bases.as_slice() else { return Vec::new() };

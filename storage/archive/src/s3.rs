@@ -98,7 +98,7 @@ pub(crate) fn runtime() -> io::Result<&'static Runtime> {
     RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Whether a URL has a host. A URL parser would mistake the path of `http:///x` for one.
+/// Whether a URL has a host. A URL parser would mistake the path of `http:///x` for a host.
 fn has_host(url: &str) -> bool {
     url.split_once("://").is_some_and(|(_, rest)| !rest.starts_with('/'))
 }

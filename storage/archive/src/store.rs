@@ -47,7 +47,8 @@ pub use deletion::destroy;
 const MAGIC: &[u8; 8] = b"RdArch\x01\x00";
 pub(crate) const ENCRYPTED_MAGIC: &[u8; 8] = b"RdArch\x02\x00";
 const MAX_CONTENT_BYTES: u64 = 64 << 20;
-/// Space left free on the file system, which the volume may share. Capped at a sixteenth of a small file system.
+/// The space that the archive leaves free on its file system, which the volume may share. Capped at a sixteenth of a
+/// small file system.
 const RESERVE_BYTES: u64 = 256 << 20;
 /// The staging folder that holds an object until it is durable.
 const INCOMING: &str = "incoming";
@@ -72,7 +73,8 @@ pub(crate) struct Store {
     prefix: ObjectPath,
     backend: Backend,
     pub(crate) location: Location,
-    /// Caches the merged log object that was last read as a substitute for an object that it replaced.
+    /// The merged log object that was read most recently. It is cached because each request for one of the objects that
+    /// it replaced is served from it.
     merged_cache: Arc<Mutex<Option<DecodedObject>>>,
     /// Master keys to use instead of the process's keys.
     keys: Option<Arc<MasterKeys>>,
@@ -216,7 +218,7 @@ impl Store {
         }
     }
 
-    /// Lists all objects of an archive, including those that are fenced off.
+    /// Lists all objects of an archive, including those that a writer wrote after it was fenced off.
     pub(crate) fn list(&self) -> Result<Catalog> {
         self.list_kinds(&[
             ObjectKind::Base,
@@ -229,8 +231,8 @@ impl Store {
         ])
     }
 
-    /// Like `list`, but for a writer and without the log. Images are taken from the manifests and only newer ones are
-    /// listed, so older orphaned images are not included.
+    /// Builds a writer's catalog of all objects except the log. Images are taken from the manifests and only newer ones
+    /// are listed, so older orphaned images are not included.
     pub(crate) fn list_by_manifests(&self) -> Result<Catalog> {
         let mut catalog =
             self.list_kinds(&[ObjectKind::Base, ObjectKind::Point, ObjectKind::Gap, ObjectKind::Files])?;
@@ -263,7 +265,7 @@ impl Store {
         self.list_limited(kind, after, usize::MAX)
     }
 
-    /// Like `list_from`, but returns at most `limit` objects: the first ones, if the store lists in order.
+    /// Like `list_from_lsn`, but returns at most `limit` objects: the first ones, if the store lists in order.
     pub(crate) fn list_limited(&self, kind: ObjectKind, after: Lsn, limit: usize) -> Result<Catalog> {
         let offset = self.path(&format!("{}/{:016X}", kind.folder(), after.get()));
         self.collect_catalog(|| {
@@ -524,8 +526,8 @@ fn staging_directory(root: &Path) -> io::Result<PathBuf> {
     chown_to_owner_of(root, &root.join(INCOMING)).map(|()| root.join(INCOMING))
 }
 
-/// When running as root, gives `path` the same owner as `folder`. A cluster copy started by root writes to the
-/// original's folder, and must not lock out the original's user.
+/// When running as root, gives `path` the same owner as `folder`. A copy of a cluster that root starts writes to the
+/// original cluster's archive folder, and must not lock out the original's user.
 fn chown_to_owner_of(folder: &Path, path: &Path) -> io::Result<()> {
     let folder = folder.metadata()?;
     if rustix::process::geteuid().is_root() && folder.uid() != path.symlink_metadata()?.uid() {
@@ -541,8 +543,8 @@ pub(crate) fn check_free_space(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns how many bytes must be freed on a directory's file system so that `needed_bytes` can be written without
-/// using the reserve.
+/// Returns how many bytes must be freed on a directory's file system so that `needed_bytes` can be written while
+/// leaving the reserved space free.
 ///
 /// # Errors
 /// When the file system's free space cannot be queried.

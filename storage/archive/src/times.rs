@@ -13,9 +13,11 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::point_in_time::{PgLsn, Time};
 use crate::restore::{Archive, CommitTime, RestoreTarget};
 
-/// How much later than its log object's time a commit's time can be, if the clock has not jumped.
+/// The most by which a commit's timestamp can be later than that of the log object that contains it, if the clock has
+/// not jumped.
 const MAX_COMMIT_TIME_LEAD: Duration = Duration::from_secs(1);
-/// A period without a running writer counts as at most the retention time divided by this.
+/// Limits how much downtime counts towards a base backup's age: one period without a running writer counts as at most
+/// the retention time divided by this.
 const STOPS_PER_RETENTION: u32 = 4;
 
 impl Archive {
@@ -41,8 +43,8 @@ impl Archive {
         }
     }
 
-    /// Returns the timestamps of the whole log. Those inside a merged object are read only if the clock may have passed
-    /// `time` within it.
+    /// Returns the timestamps of the whole archived log. The timestamps inside a merged object are read only if `time`
+    /// may fall within that object.
     fn stamps_around(&self, time: Time) -> Result<Vec<Stamp>> {
         let (log, mut stamps): (Vec<_>, _) = (self.catalog.of_kind(ObjectKind::Log).collect(), Vec::new());
         for (at, name) in log.iter().enumerate() {
@@ -87,8 +89,8 @@ impl Catalog {
     }
 }
 
-/// If a mini-transaction is a time mark, returns its time, which applies to the following changes that have no commit
-/// record.
+/// Returns the timestamp of a mini-transaction that is a time mark: a single record of page 0 that dates the following
+/// changes that have no commit record.
 pub(crate) fn time_mark(mtr: &[RecordRef<'_>], commit_time: CommitTime) -> Option<Time> {
     let [record] = mtr else { return None };
     (record.page_id() == PageId::new(0)).then(|| commit_time(record))?.map(|(_, time)| time)

@@ -23,12 +23,12 @@ const SAMPLED_PAGES: u64 = 1024;
 /// How often a backtrack that is waiting for disk space retries.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Up to this many rejections by a bucket are retried, in case credentials are being renewed. More may mean that
-/// different credentials are needed, which requires a new process.
+/// The number of times that a request is retried when a bucket rejects it, in case credentials are being renewed. More
+/// rejections may mean that different credentials are needed, which requires a new process.
 const MAX_REJECTIONS: u32 = 10;
 
 impl RestoredVolume<'_> {
-    /// See [`estimate_compressed_bytes`].
+    /// Estimates the space that the restored pages will take on a storage node, which compresses each page separately.
     ///
     /// # Errors
     /// When the temporary file fails.
@@ -36,9 +36,9 @@ impl RestoredVolume<'_> {
         estimate_compressed_bytes(self.pages.end(), |at| self.pages.read_copy(PageId::new(at)))
     }
 
-    /// Writes all pages to a volume. Its LSNs must start above `self.lsn`, because indexes store LSNs in their pages
-    /// and compare them. The volume must be empty, or contain only what an interrupted call for the same point in time
-    /// wrote.
+    /// Writes all restored pages to a volume. The volume's LSNs must start above `self.lsn`, because indexes store LSNs
+    /// in their pages and compare them. The volume must be empty, or contain only what an interrupted call for the same
+    /// point in time wrote.
     ///
     /// # Errors
     /// When the volume or the temporary file fails.
@@ -49,18 +49,18 @@ impl RestoredVolume<'_> {
 
 /// The old images of the pages that have changed since a backtrack's target.
 pub struct Backtrack {
-    /// The volume as of the target.
+    /// The volume's pages as of the backtrack's target.
     pub past: Origin,
     changed: BTreeSet<PageId>,
 }
 
 impl Backtrack {
-    /// Reads the old images into the new directory `scratch`. The archive must have been opened with all of the
-    /// volume's log, up to `end`. `check_space` is called with the number of bytes needed in `scratch`, and may return
-    /// an error.
+    /// Prepares a backtrack by reading the old page images into the new directory `scratch`. The archive must have been
+    /// opened with all of the volume's log, up to `end`. `check_space` is called with the number of bytes needed in
+    /// `scratch`, and may return an error.
     ///
     /// # Errors
-    /// When a required object is missing from the archive, or the store fails.
+    /// When a required object is missing from the archive, or the object store fails.
     pub fn read(
         archive: &Archive,
         plan: &RestorePlan,
@@ -95,7 +95,7 @@ impl Backtrack {
         }
     }
 
-    /// See [`estimate_compressed_bytes`].
+    /// Estimates the space that the old page images will take on a storage node, which compresses each page separately.
     ///
     /// # Errors
     /// When the temporary file fails.
@@ -201,7 +201,8 @@ impl Archive {
 }
 
 impl Origin {
-    /// Like [`RestoredVolume::fill`], for the origin's first `page_count` pages.
+    /// Writes the origin's first `page_count` pages to a volume, with the same requirements as
+    /// [`RestoredVolume::write_to_volume`].
     ///
     /// # Errors
     /// When the volume fails, or a page cannot be read.

@@ -1,5 +1,5 @@
-//! A pool of append budgets that are reserved in advance, so that a small mini-transaction takes the writer's lock only
-//! to append.
+//! A pool of append budgets (reserved capacity for one mini-transaction each). They are reserved in advance, so that a
+//! small mini-transaction takes the writer's lock only to append.
 //!
 //! The budgets themselves are protected by that lock. An atomic counter tracks how many are still available.
 
@@ -9,27 +9,29 @@ use redoubt_protocol::Budget;
 
 use crate::core::WriteState;
 
-/// The target number of available budgets in the pool.
+/// The target number of available append budgets in the pool.
 const POOL_SIZE: usize = 32;
-/// The size of each budget, which is enough to change a row or an index entry, or to commit.
+/// The number of records that a pooled append budget allows. It is enough to change a row or an index entry, or to
+/// commit.
 const BUDGET_RECORDS: u32 = 4;
 const BUDGET_BYTES: u32 = 16 << 10;
 
-/// The number of pooled budgets that are still available.
+/// A pool of append budgets (reserved capacity for one mini-transaction each). It counts the budgets that are still
+/// available.
 #[derive(Default)]
 pub(crate) struct BudgetPool(AtomicUsize);
 
 impl BudgetPool {
-    /// Tries to reserve a pooled budget without locking. On success, the caller takes the budget when it next holds the
-    /// lock.
+    /// Tries to reserve an append budget from the pool without locking. On success, the caller takes the budget when it
+    /// next holds the writer's lock.
     pub(crate) fn try_reserve_pooled(&self, records: u32, bytes: u32) -> bool {
         records <= BUDGET_RECORDS
             && bytes <= BUDGET_BYTES
             && self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1)).is_ok()
     }
 
-    /// Reserves a budget outside the pool. Returns `None` if too many records are not durable yet or the disks are
-    /// full.
+    /// Reserves capacity for a mini-transaction directly from the writer, bypassing the pool. Returns `None` if too
+    /// many records are not durable yet or the disks are full.
     pub(crate) fn reserve(&self, writing: &mut WriteState, records: u32, bytes: u32) -> Option<Budget> {
         if !writing.disk_full.allows_append(writing.writer.unacked_bytes()) {
             return None;
@@ -40,7 +42,7 @@ impl BudgetPool {
         })
     }
 
-    /// Refills the pool once half of it is used, as far as the writer's limits and the disks allow.
+    /// Refills the pool once half of its budgets are used, unless the writer's limits or low disk space prevent that.
     pub(crate) fn refill(&self, WriteState { pooled_budgets, writer, disk_full, .. }: &mut WriteState) {
         if self.0.load(Ordering::Acquire) <= POOL_SIZE / 2 && disk_full.allows_all_appends() {
             let before = pooled_budgets.len();
@@ -51,15 +53,15 @@ impl BudgetPool {
         }
     }
 
-    /// Returns the available budgets to the writer. Used when capacity is low, so that every reservation is checked
-    /// individually.
+    /// Releases the pool's unused budgets back to the writer. Used when capacity is low, so that every reservation is
+    /// checked individually.
     pub(crate) fn release(&self, WriteState { pooled_budgets, writer, .. }: &mut WriteState) {
         let claimed = pooled_budgets.len() - self.0.swap(0, Ordering::AcqRel);
         pooled_budgets.drain(claimed..).for_each(|budget| writer.release(budget));
     }
 }
 
-/// The budget behind a reservation: its own, or one from the pool.
+/// The capacity that backs a reservation: either a budget reserved just for it, or one from the pool.
 #[derive(Debug)]
 pub(crate) enum ReservedBudget {
     Owned(Budget),

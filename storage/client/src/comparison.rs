@@ -17,7 +17,7 @@ use crate::volume::Volume;
 
 /// The maximum number of pages that one call compares.
 pub const MAX_COMPARED_PAGES: u64 = 64;
-/// The time limit for a comparison, and thus for how long it pins the read floor.
+/// The time limit for comparing the copies of pages. It also limits how long the comparison holds back the read floor.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to keep retrying a segment that is behind.
 const RETRY_LIMIT: Duration = Duration::from_secs(3);
@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a waiting thread checks whether a response can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Why a node's copies were not compared.
+/// The reason why a node's copies of pages were left out of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotComparedReason {
     /// The writer has no connection to the node.
@@ -70,7 +70,8 @@ pub struct Comparison {
     pub pages: Vec<ComparedPage>,
     /// The nodes whose copy of some or all pages is missing from `pages`.
     pub not_compared: BTreeMap<NodeId, NotComparedReason>,
-    /// The page at which to continue. No node that responded stores a page between the last of `pages` and this one.
+    /// The page number at which the next comparison should start. It skips the pages after `pages` that no responding
+    /// node stores.
     pub next_page: u64,
 }
 
@@ -84,7 +85,7 @@ impl Volume {
         self.query_full_segments(first, MAX_COMPARED_PAGES, RangeForm::Digests, slow)
     }
 
-    /// Like [`Volume::compare_copies`], but for a single page and including its images.
+    /// Fetches every full segment's copy of one page, including the page images, skipping the `slow` nodes. Blocks.
     ///
     /// # Errors
     /// Same as [`Volume::compare_copies`].
@@ -144,7 +145,8 @@ impl Comparison {
 
 type NodeResponse = (NodeId, Result<CopyReport, NotComparedReason>);
 
-/// One comparison request to all full segments of a group. It pins the read floor until it is dropped.
+/// A request to all full segments of a group for their copies of some pages. It holds back the read floor until it is
+/// dropped.
 struct ComparisonQuery<'a> {
     core: &'a VolumeCore,
     at: Lsn,

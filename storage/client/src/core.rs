@@ -27,14 +27,16 @@ use crate::throttle::{ThrottleDriver, unlock_and_notify};
 use crate::transport::{DrainOptions, Transport};
 use crate::waiters::{ReadyWakers, Waiters};
 
-/// Set in the IDs of page read requests. The writer state machine numbers its own requests from one.
+/// The bit that marks a request ID as that of a page read. The IDs of the writer state machine's requests start at one
+/// and never have it.
 pub(crate) const READ_REQUEST: u64 = 1 << 63;
-/// Set in the IDs of requests to create segments.
+/// The bit that marks a request ID as that of a segment creation.
 pub(crate) const CREATE_REQUEST: u64 = 1 << 62;
-/// Set in the IDs of requests to fetch records.
+/// The bit that marks a request ID as that of a record fetch.
 pub(crate) const FETCH_REQUEST: u64 = 1 << 61;
 
-/// Buffered records of open transactions are sent with the next commit, or once they reach this many bytes.
+/// The maximum size of the records that are buffered unsent. Below this size, the records of open transactions are only
+/// sent with the next commit.
 const MAX_BUFFERED_BYTES: u64 = 64 << 10;
 
 /// The state shared by all handles of a [`crate::Volume`].
@@ -48,25 +50,26 @@ pub(crate) struct VolumeCore {
     pub(crate) budget_pool: BudgetPool,
     /// Signalled when capacity may have become available for another mini-transaction.
     pub(crate) capacity_freed: Condvar,
-    /// The LSN that nodes are waiting for VDL and the read floor to reach, or `u64::MAX` if no node is waiting.
+    /// The LSN that VDL and the read floor must reach before they are announced to the nodes that are waiting for them.
+    /// It is `u64::MAX` if no node is waiting.
     requested_position: AtomicU64,
     /// The read floor requested by the engine. It is sent to the nodes with the next batch.
     read_floor: AtomicU64,
-    /// The lowest LSN at which a follower or a page comparison has pinned the read floor.
+    /// The lowest LSN at which a log follower or a page comparison holds back the read floor.
     pinned_floor: AtomicU64,
     pub(crate) fetches: PendingFetches,
     /// The highest LSN whose durability any caller has waited for.
     awaited_lsn: AtomicU64,
     /// Whether the transport has been notified of outgoing messages and has not collected them yet.
     is_transport_notified: AtomicBool,
-    /// Locked while the volume grows, so that one group is created at a time. Retains a growth that a metadata store
-    /// failure interrupted.
+    /// The protection group whose creation was interrupted by a metadata store failure, if any. The mutex is held while
+    /// the volume grows, so that one group is created at a time.
     pub(crate) growth: Mutex<Option<Growth>>,
-    /// Responses to segment creation requests that the growing thread has not processed yet.
+    /// Responses to segment creation requests. They are queued for the thread that is adding a protection group.
     pub(crate) creation_responses: Mutex<Vec<Message>>,
     pub(crate) creation_responded: Condvar,
-    /// Whether recovery is still running in the background. The volume then sends only reads, and all other messages
-    /// belong to the recovery.
+    /// Whether recovery is still running in the background. Until it ends, this volume sends only page reads, and the
+    /// recovery handles all other messages.
     pub(crate) is_recovering: AtomicBool,
     /// Membership changes in progress.
     pub(crate) membership_changes: MembershipDriver,
@@ -76,28 +79,30 @@ pub(crate) struct VolumeCore {
     pub(crate) page_count: AtomicU64,
 }
 
-/// A group's send flags, which can be checked without consulting the writer state machine.
+/// Flags that show whether a protection group has something to send. They can be checked without consulting the writer
+/// state machine.
 #[derive(Clone, Copy, Debug, Default)]
 struct DirtyFlags {
     is_queued: bool,
-    /// Whether records were appended since the group last had nothing left to send.
+    /// Whether records were appended to the group since its outgoing messages were last sent completely.
     has_records: bool,
 }
 
-/// Why a group still has unsent messages after it was drained.
+/// The result of sending a group's outgoing messages: whether some are left, and why.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Unsent {
     Nothing,
-    /// The pacing or the transport does not allow sending them yet.
+    /// Some messages are left, because the pacing or the transport does not allow sending them yet.
     NotDue,
-    /// The byte limit was reached.
+    /// Some messages are left, because the byte limit was reached.
     OverLimit,
 }
 
 /// The writer state machine, and the groups that have something to send.
 pub(crate) struct WriteState {
     pub(crate) writer: WriterCore,
-    /// The budgets counted by [`VolumeCore::budget_pool`].
+    /// The append budgets that were reserved in advance. [`VolumeCore::budget_pool`] counts how many are still
+    /// available.
     pub(crate) pooled_budgets: Vec<Budget>,
     /// The node that stores each segment.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
@@ -109,11 +114,11 @@ pub(crate) struct WriteState {
     pub(crate) redo_bytes: u64,
     /// The part of `redo_bytes` that was appended since the last send.
     buffered_bytes: u64,
-    /// The highest LSN that nodes were waiting for and that has been announced to them.
+    /// The highest LSN for which a node's request to announce VDL and the read floor has been served.
     announced_position: u64,
     /// Segments that cannot serve requests, each with the reason.
     pub(crate) failed: BTreeMap<Address, RejectReason>,
-    /// The group whose segments the last tick probed to check that they still exist.
+    /// The number of the protection group that the last tick probed, to check that its segments still exist.
     probed_group: u32,
     /// Nodes to which there is no connection.
     pub(crate) unreachable: UnreachableNodes,
@@ -151,7 +156,7 @@ impl WriteState {
         self.buffered_bytes > 0
     }
 
-    /// Like `has_buffered`, but resets the count. The caller must then trigger a send.
+    /// Resets the count of buffered bytes, and returns whether there were any. If so, the caller must trigger a send.
     pub(crate) fn take_buffered(&mut self) -> bool {
         std::mem::take(&mut self.buffered_bytes) > 0
     }
@@ -267,8 +272,8 @@ impl VolumeCore {
         }
     }
 
-    /// Called before waiting for `lsn` to become durable. Sends everything appended so far, unless `lsn` is durable
-    /// already.
+    /// Sends all records appended so far, unless `lsn` is durable already. Call this before waiting for `lsn` to become
+    /// durable.
     pub(crate) fn send_up_to(&self, lsn: Lsn) {
         if self.waiters.vdl() >= lsn {
             return;
@@ -302,8 +307,8 @@ impl VolumeCore {
         }
     }
 
-    /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
-    /// until then. It is sent even if no further record follows.
+    /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`, even if no further
+    /// record follows. The nodes cannot free space until then.
     pub(crate) fn request_positions(&self, lsn: Lsn) {
         let mut writing = self.write_state.lock();
         // If several shards are waiting, the lowest LSN is announced first. The other shards repeat their requests.
@@ -324,7 +329,8 @@ impl VolumeCore {
         }
     }
 
-    /// Recomputes `pinned_floor` after a pin on the read floor has changed.
+    /// Recomputes the lowest LSN at which the read floor is pinned, after a follower or a page comparison has changed
+    /// its pin.
     pub(crate) fn update_pinned_floor(&self, writing: &mut WriteState) {
         let floors = writing.tail.followers.values().map(|wants| wants.floor);
         let lowest = floors.chain(writing.tail.comparison_read_points.iter().copied()).min();
@@ -332,7 +338,8 @@ impl VolumeCore {
         self.announce_if_requested(writing);
     }
 
-    /// The read floor requested by the engine, or the lowest pin if that is lower.
+    /// The effective read floor: the one requested by the engine, or the lowest LSN pinned by a follower or a page
+    /// comparison if that is lower.
     pub(crate) fn read_floor(&self) -> Lsn {
         // The order of the loads matters: a pin that is missed here was set later, at a VDL that is not below this
         // floor.
@@ -365,7 +372,8 @@ impl VolumeCore {
         self.notify_transport();
     }
 
-    /// Implements `Receiver::tick`.
+    /// Does the periodic work: announces positions, checks whether this writer is fenced, and optionally resends
+    /// messages. Implements `MessageReceiver::tick`.
     pub(crate) fn tick(&self, resend: bool) {
         if self.waiters.terminal_error().is_some() {
             return;
@@ -389,7 +397,8 @@ impl VolumeCore {
         self.notify_transport();
     }
 
-    /// Implements `Receiver::drain_outgoing`.
+    /// Passes the outgoing messages to `send`, and returns whether the byte limit left some unsent. Implements
+    /// `MessageReceiver::drain_outgoing`.
     pub(crate) fn drain_outgoing(
         &self,
         load: DrainOptions<'_>,
@@ -563,7 +572,7 @@ impl VolumeCore {
 }
 
 impl WriteState {
-    /// Clears a segment's failure when it sends any message other than a rejection.
+    /// Removes a segment from the failed segments when it sends any message other than a rejection.
     fn clear_failure(&mut self, message: &Message) {
         if !self.failed.is_empty() && !matches!(message, Message::Rejected(_)) {
             self.failed.remove(&message.address());

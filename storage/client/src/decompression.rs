@@ -4,7 +4,8 @@ use parking_lot::Mutex;
 use redoubt_page::PAGE_BYTES;
 use zstd::bulk::Decompressor;
 
-/// A pool of idle decompression contexts. One per thread would cost 100 kB for every session that waits for a page.
+/// A pool of idle zstd decompression contexts. A context per thread would cost 100 kB for every session that waits for
+/// a page.
 static IDLE_CONTEXTS: Mutex<Vec<Decompressor<'static>>> = Mutex::new(Vec::new());
 
 /// Decompresses a zstd frame and returns its length, or `None` if it is damaged or longer than a page.

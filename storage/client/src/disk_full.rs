@@ -22,16 +22,18 @@ use crate::core::VolumeCore;
 const LOW_DISK_MAX_UNACKED_BYTES: u64 = 2 << 20;
 /// How long a notice that a disk is nearly full stays in effect.
 const LOW_DISK_NOTICE_LIFETIME: Duration = Duration::from_secs(5);
-/// If VDL does not advance for this long after a disk-full notice, no write quorum has free space.
+/// How long VDL must stall after a disk-full notice before the writer concludes that no write quorum has free space.
 const STUCK_AFTER: Duration = Duration::from_millis(500);
-/// How long work that frees space waits for the disk reserve to unblock it.
+/// How long an operation that frees disk space keeps waiting for the nodes to unblock it with their reserved disk
+/// space.
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 thread_local! {
     static IS_FREEING_SPACE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A guard that marks this thread's appends as freeing space, which lets them use the reserve of a full disk.
+/// A guard that marks this thread's appends as ones that free disk space. Such appends may use the reserved space of a
+/// full disk.
 #[must_use = "it counts until it is dropped"]
 #[derive(Debug)]
 pub struct FreeingSpaceGuard {
@@ -63,9 +65,9 @@ pub(crate) struct DiskFullState {
     pub(crate) timeout: Duration,
     /// When a node last reported that its disk is nearly full.
     low_notice_at: Option<Instant>,
-    /// The LSN that space-freeing work is waiting for, and when the wait began.
+    /// The LSN whose durability an operation that frees disk space is waiting for, and when the wait began.
     freeing_wait: Option<(Lsn, Instant)>,
-    /// When the writer last requested that a node use its disk reserve.
+    /// When the writer last requested that a node use its reserved disk space.
     reserve_requested_at: Option<Instant>,
 }
 
@@ -82,7 +84,7 @@ impl Default for DiskFullState {
 }
 
 impl DiskFullState {
-    /// Whether this thread may append.
+    /// Whether the nodes' disk space allows this thread to append records.
     pub(crate) fn allows_append(&mut self, unacked_bytes: u64) -> bool {
         self.reserve_requested_at.take_if(|at| at.elapsed() > USE_RESERVE_DURATION + STUCK_AFTER);
         self.full_since.is_none()
@@ -91,7 +93,7 @@ impl DiskFullState {
                 || self.low_notice_at.is_none_or(|at| at.elapsed() > LOW_DISK_NOTICE_LIFETIME))
     }
 
-    /// Whether any thread may append any amount.
+    /// Whether there is enough disk space for all threads to append without restriction.
     pub(crate) fn allows_all_appends(&self) -> bool {
         !self.is_low_on_space() && self.reserve_requested_at.is_none()
     }
@@ -102,7 +104,8 @@ impl DiskFullState {
             || self.low_notice_at.is_some_and(|at| at.elapsed() <= LOW_DISK_NOTICE_LIFETIME)
     }
 
-    /// Records that this thread waits for `lsn` to become durable, if the thread is freeing space.
+    /// Records that this thread is waiting for `lsn` to become durable. Does nothing unless the thread's appends free
+    /// disk space.
     #[inline]
     pub(crate) fn record_freeing_wait(&mut self, lsn: Lsn) {
         if FreeingSpaceGuard::is_active() && self.freeing_wait.is_none_or(|(known, _)| known < lsn) {
@@ -136,7 +139,8 @@ impl VolumeCore {
         writing.disk_full.low_notice_at = Some(Instant::now());
     }
 
-    /// Handles a notice that this segment's node has no space for records. The node repeats it once a second.
+    /// Handles a notice that the node of the segment `from` has no space for records. The node repeats it once a
+    /// second.
     pub(crate) fn on_disk_full(&self, from: Address) {
         let mut writing = self.write_state.lock();
         if writing.writer.unacked_bytes() == 0 {

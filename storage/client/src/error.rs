@@ -6,14 +6,14 @@ use redoubt_protocol::{DecisionError, DecodeError};
 /// An error from an operation on a volume.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VolumeError {
-    /// A newer writer has opened the volume, so this writer is terminated. This never means that a commit in doubt was
-    /// aborted: it may have become durable.
+    /// A newer writer has opened the volume, so this writer is terminated. A commit that was in progress may still have
+    /// become durable.
     #[error("this writer was fenced by a newer one (volume epoch {by})")]
     Fenced {
-        /// The epoch that fences this writer.
+        /// The volume epoch of the newer writer.
         by: VolumeEpoch,
     },
-    /// Too few segments respond. A commit in doubt may have become durable.
+    /// Too few segments respond. A commit that was in progress may still have become durable.
     #[error("the volume is not available: {0}")]
     Unavailable(String),
     /// Every segment that could serve the page has a damaged copy of it.
@@ -74,7 +74,7 @@ pub enum OpenError {
     /// Too few segments responded in time.
     #[error("the volume is not available: {0}")]
     Unavailable(String),
-    /// The segments' reports do not allow a recovery decision.
+    /// The reports from the segments are not enough, or not consistent enough, to recover the volume.
     #[error("the volume cannot be recovered: {0}")]
     Unrecoverable(#[from] DecisionError),
     /// The metadata store failed.
@@ -85,16 +85,16 @@ pub enum OpenError {
 /// An error from the metadata store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
-    /// Another process changed the value first.
+    /// Another process changed the value in the metadata store first.
     #[error("the cluster's metadata were changed by another process")]
     Conflict,
     /// The stored value is damaged, or has an unknown format version.
     #[error("the cluster's metadata are damaged: {0}")]
     Damaged(String),
-    /// The store does not accept this client's credentials.
+    /// The metadata store does not accept this client's credentials.
     #[error("the metadata store denies access: {0}")]
     Denied(String),
-    /// The store cannot be reached, or failed.
+    /// The metadata store cannot be reached, or failed.
     #[error("the metadata store failed: {0}")]
     Failed(String),
 }

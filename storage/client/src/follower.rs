@@ -21,16 +21,17 @@ use crate::throttle::{Backpressure, unlock_and_notify};
 
 /// The approximate maximum size of a [`RecordRange`]. A range always ends at a mini-transaction boundary.
 pub const RECORD_RANGE_BYTES: usize = 4 << 20;
-/// The number of bytes requested from a group at a time. The group's part of any one mini-transaction fits.
+/// The number of bytes of records that a log follower requests from a protection group at a time. It is enough for the
+/// group's share of any one mini-transaction.
 const FETCH_BYTES: u32 = 2 * MAX_MTR_BYTES as u32;
-/// The initial timeout for a request to one segment. A timeout doubles it, and a response sets it to twice the response
-/// time.
+/// The initial timeout for a request to one segment. It doubles after each expiry, and after a response it becomes
+/// twice the response time.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_TIMEOUT: Duration = Duration::from_secs(320);
-/// How often a waiting follower checks whether a response can still arrive.
+/// How often a log follower that is waiting for a response checks whether one can still arrive.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The next ID for a follower or one of its requests.
+/// The next ID to assign to a log follower or to one of its requests.
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// The outstanding requests for records or for page copies to compare, each with the channel for its response.
@@ -50,7 +51,7 @@ pub struct RecordRange {
     pub records: Vec<u8>,
 }
 
-/// A consumer of the volume's durable records, in LSN order. Created by [`crate::Volume::follow`].
+/// A consumer of the volume's durable records, in LSN order. Created by [`crate::Volume::follow_log`].
 pub struct Follower {
     core: Arc<VolumeCore>,
     id: u64,
@@ -108,14 +109,16 @@ impl Follower {
         unlock_and_notify(writing);
     }
 
-    /// The approximate number of bytes retained in memory for this follower.
+    /// The approximate number of bytes of records retained in memory for this follower.
     pub fn retained_bytes(&self) -> usize {
         let tail = &self.core.write_state.lock().tail;
         tail.bytes_above(tail.followers[&self.id].after)
     }
 
-    /// Prevents the read floor from rising above `lsn` until the next call. `Lsn::MAX` releases the pin. The floor may
-    /// already be higher, so a new pin only protects read points from the returned VDL on.
+    /// Prevents the read floor from rising above `lsn` until the next call. `Lsn::MAX` releases the pin.
+    ///
+    /// Returns the current VDL. The read floor may already be above `lsn`, so a new pin only guarantees reads at or
+    /// above that VDL.
     pub fn pin_read_floor(&self, lsn: Lsn) -> Lsn {
         let mut writing = self.core.write_state.lock();
         writing.tail.followers.entry(self.id).and_modify(|wants| wants.floor = lsn);
@@ -151,7 +154,8 @@ impl Follower {
         lsn <= writer.vdl() && !writer.history().is_truncated(lsn)
     }
 
-    /// Whether a node's disk is full or nearly full. Pages discarded above the read floor free no space.
+    /// Whether a node's disk is full or nearly full. While the read floor is pinned, pages discarded above it free no
+    /// disk space.
     pub fn is_disk_low(&self) -> bool {
         self.core.write_state.lock().disk_full.is_low_on_space()
     }

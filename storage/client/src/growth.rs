@@ -1,4 +1,5 @@
-//! Drives the protocol's `GrowthCore`, and reads and writes the volume's layout in the metadata store.
+//! Adds protection groups by driving the protocol's `AddGroupCore`, and reads and writes the volume's layout in the
+//! metadata store.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,8 @@ use crate::metadata::{MetadataStore, RevisedValue, VOLUME_KEY, VolumeRecord, gro
 use crate::placement::Placement;
 use crate::transport::Transport;
 
-/// How many memberships are read in one request, and how many groups are added per snapshot of the writer's layout.
+/// The number of protection groups handled at a time: when reading memberships in one request, and when adding groups
+/// based on one copy of the writer's layout.
 const GROUP_BATCH_SIZE: usize = 512;
 
 /// The next ID for a request to create segments.
@@ -27,7 +29,7 @@ pub(crate) fn next_create_request() -> RequestId {
     RequestId::new(CREATE_REQUEST | NEXT_REQUEST.fetch_add(1, Ordering::Relaxed))
 }
 
-/// A protection group that is being added.
+/// Runs the state machine that adds one protection group to the volume.
 pub(crate) struct Growth {
     machine: GrowthCore,
     started_at: Instant,
@@ -54,8 +56,8 @@ impl Growth {
         Ok(Self { machine, started_at: Instant::now() })
     }
 
-    /// Runs the state machine to completion. After an outer error it is unfinished and must be run again. `wait`
-    /// returns the responses that arrive before a deadline.
+    /// Runs the state machine that adds the group to completion. If the outer result is an error, the work is
+    /// unfinished and this must be called again. `wait` returns the responses that arrive before a deadline.
     pub(crate) fn run(
         &mut self,
         metadata: &dyn MetadataStore,
@@ -181,7 +183,7 @@ pub(crate) fn read_groups(
         .collect()
 }
 
-/// Like `read_groups`, but with `None` for each missing key.
+/// Reads the memberships of all groups, with `None` for each group whose key is missing.
 pub(crate) fn find_groups(
     metadata: &dyn MetadataStore,
     groups: u32,

@@ -16,11 +16,12 @@ use crate::read_only::ReadOnlyVolume;
 use crate::reads::PageSource;
 use crate::volume::Volume;
 
-/// The metadata key that stores the LSN of the clone's origin. The value is zero once the clone no longer needs its
-/// origin.
+/// The metadata key that stores the LSN at which this volume was cloned from its origin volume. The value is zero once
+/// the clone no longer needs its origin.
 const ORIGIN_LSN_KEY: &str = "origin";
 
-/// The pages of a clone's origin: another volume as of one consistency point.
+/// Read access to a clone's origin, the volume that it was cloned from, as of the consistency point at which it was
+/// cloned.
 pub trait CloneOrigin: Send + Sync {
     /// The LSN of the consistency point at which the clone was made.
     fn lsn(&self) -> Lsn;
@@ -29,13 +30,14 @@ pub trait CloneOrigin: Send + Sync {
     /// # Errors
     /// Fails if the page cannot be read.
     fn page(&self, page: PageId) -> Result<Page, VolumeError>;
-    /// Like `page`, but does not log a failure.
+    /// Reads a page of the origin volume. Returns `None` on failure, without logging it.
     fn try_page(&self, page: PageId) -> Option<Page> {
         self.page(page).ok()
     }
 }
 
-/// A callback that opens a clone's origin. It is only called for a volume that has one.
+/// A callback that opens the volume from which a clone was made. It is only called for a clone that still needs that
+/// volume.
 pub type OpenOrigin<'a> = &'a dyn Fn() -> Result<Arc<dyn CloneOrigin>, String>;
 
 #[derive(Default)]
@@ -56,7 +58,8 @@ impl Inheritance {
         Lsn::new(self.lsn.load(Ordering::Acquire))
     }
 
-    /// Returns the page read from the nodes, or the origin's page if the nodes have never stored it.
+    /// Returns `page` if the nodes have ever stored it. Otherwise reads the page from the volume that this one was
+    /// cloned from, if there is one.
     pub(crate) fn or_inherited(&self, page: Page) -> Result<Page, VolumeError> {
         let Some(origin) = (!page.is_initialised()).then(|| self.origin.read().clone()).flatten() else {
             return Ok(page);
@@ -97,7 +100,8 @@ fn stored_lsn(metadata: &dyn MetadataStore) -> Result<Option<u64>, MetadataError
 }
 
 impl Volume {
-    /// Attaches a clone to its origin. Must be called on every volume before any page is read.
+    /// If this volume is a clone, opens the origin volume from which it reads its unchanged pages. Must be called on
+    /// every volume before any page is read.
     ///
     /// # Errors
     /// Fails if the volume needs an origin and `open` fails or returns one at a different LSN.
@@ -105,17 +109,19 @@ impl Volume {
         self.core.reads.inheritance.open(&self.core.metadata, open)
     }
 
-    /// The LSN of the clone's origin, or `None` if the volume does not read from one.
+    /// The LSN at which this volume was cloned, or `None` if it does not read pages from an origin volume.
     pub fn origin_lsn(&self) -> Option<Lsn> {
         Some(self.core.reads.inheritance.lsn()).filter(|lsn| *lsn > Lsn::ZERO)
     }
 
-    /// The LSN below which no instance or follower reads any more, even if it has not been sent to the nodes yet.
+    /// The effective read floor: no instance or log follower reads below this LSN any more. It may not have been sent
+    /// to the nodes yet.
     pub fn lowest_read_point(&self) -> Lsn {
         self.core.read_floor()
     }
 
-    /// Durably records the LSN of the origin that the volume needs, if any, and releases the current origin.
+    /// Stores the LSN at which this volume was cloned, or `None` if it no longer needs an origin volume. Also closes
+    /// the currently attached origin.
     ///
     /// # Errors
     /// Fails if the metadata store fails.
@@ -130,7 +136,8 @@ impl Volume {
 }
 
 impl ReadOnlyVolume {
-    /// Attaches a clone to its origin, like [`Volume::attach_origin`].
+    /// If this volume is a clone, opens the origin volume from which it reads its unchanged pages, like
+    /// [`Volume::attach_origin`].
     ///
     /// # Errors
     /// Same as [`Volume::attach_origin`].

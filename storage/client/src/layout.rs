@@ -18,10 +18,11 @@ use crate::startup::Receiver;
 use crate::transport::Transport;
 use crate::volume::Volume;
 
-/// How long to wait for the remaining nodes once the survey has a tentative result.
+/// How long a layout survey (a query of which segments each node stores) waits for the remaining nodes once it has a
+/// tentative result.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A survey that takes longer than this is repeated, because the store may have changed and been restored in the
-/// meantime.
+/// A layout survey (a query of which segments each node stores) is repeated if it took longer than this, because the
+/// metadata store may have changed and been restored in the meantime.
 const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -63,7 +64,7 @@ impl Volume {
 }
 
 impl VolumeCore {
-    /// The layout that the writer currently uses.
+    /// The volume layout (its groups and their memberships) that the writer currently uses.
     pub(crate) fn layout(&self) -> VolumeLayout {
         let writing = self.write_state.lock();
         let (writer, volume_epoch) = (&writing.writer, writing.writer.volume_epoch());
@@ -76,7 +77,7 @@ impl VolumeCore {
         VolumeLayout { volume: self.volume, segment_pages: self.segment_pages, counters, groups }
     }
 
-    /// Writes this writer's layout to the metadata store if the store's is older.
+    /// Writes this writer's volume layout to the metadata store, if the layout stored there is older.
     pub(crate) fn restore_layout(&self) -> Result<(), VolumeError> {
         restore_if_behind(&*self.metadata, &self.layout())
     }
@@ -194,9 +195,11 @@ fn restore(
     Ok(())
 }
 
-/// Infers the active nodes. A node that has gained its first segment since `stored` was added, and one that has lost
-/// its last was drained. An earlier restore may already have rewritten some groups, so each zone is also filled up to
-/// the number of nodes that a group needs.
+/// Infers which nodes are active (receive new segments) by comparing `layout` with `stored`.
+///
+/// A node that has segments only in `layout` was added, and one that has segments only in `stored` was drained. An
+/// earlier restore may already have rewritten some groups, so each zone is also filled up to the number of nodes that a
+/// group needs.
 fn active_nodes(stored: &StoredLayout, layout: &VolumeLayout) -> Vec<(NodeId, Zone)> {
     fn member_nodes<'a>(groups: impl Iterator<Item = &'a Arc<Membership>>) -> BTreeSet<(NodeId, Zone)> {
         groups.flat_map(|group| group.members()).map(|member| (member.node, member.zone)).collect()

@@ -10,27 +10,29 @@ use crate::follower::{RECORD_RANGE_BYTES, RecordRange};
 use crate::throttle::Backpressure;
 use crate::volume::PendingRecord;
 
-/// The approximate unit in which records are allocated, copied under the volume's lock, and freed.
+/// The approximate size of a chunk of retained records. Records are allocated, copied under the volume's lock, and
+/// freed one chunk at a time.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// One follower's requirements.
+/// The state of one log follower: which records and page versions must be retained for it.
 pub(crate) struct FollowerState {
-    /// The follower needs the records above this LSN.
+    /// The LSN up to which the follower has released the records. It still needs the later ones.
     pub(crate) after: Lsn,
     /// The maximum number of bytes to retain for the follower.
     pub(crate) limit_bytes: usize,
-    /// The read floor must stay at or below this LSN.
+    /// The LSN above which this follower prevents the read floor from rising.
     pub(crate) floor: Lsn,
     /// How the follower slows down writers, and when that expires.
     pub(crate) backpressure: Option<(Backpressure, Instant)>,
     pub(crate) waker: Box<dyn Fn() + Send>,
 }
 
-/// The recently appended records that are retained for followers. Empty while there are no followers.
+/// The recently appended records that are retained in memory for log followers. It is empty while there are no
+/// followers.
 #[derive(Default)]
 pub(crate) struct LogTail {
     pub(crate) followers: BTreeMap<u64, FollowerState>,
-    /// The read points of the page comparisons in progress. They pin the read floor as followers do.
+    /// The read points of the page comparisons in progress. The read floor must not rise above any of them.
     pub(crate) comparison_read_points: Vec<Lsn>,
     chunks: VecDeque<Chunk>,
     bytes: usize,
@@ -54,7 +56,7 @@ impl Chunk {
         self.ends.last().map_or(self.after, |(lsn, _)| *lsn)
     }
 
-    /// The last consistency point at or below `lsn`, and its end offset in `records`.
+    /// The last mini-transaction that ends at or below `lsn`: its last LSN, and its end offset in `records`.
     fn end_at(&self, lsn: Lsn) -> (Lsn, usize) {
         let count = self.ends.partition_point(|(end, _)| *end <= lsn);
         self.ends[..count].last().copied().unwrap_or((self.after, 0))
@@ -95,7 +97,7 @@ impl LogTail {
         }
     }
 
-    /// The backpressure from each follower that is lagging.
+    /// The limit on the write rate that each lagging log follower imposes.
     pub(crate) fn pressures(&self, now: Instant) -> impl Iterator<Item = Pressure> {
         self.followers.values().filter_map(move |wants| {
             match wants.backpressure.filter(|(_, expires)| now < *expires)?.0 {
@@ -109,7 +111,8 @@ impl LogTail {
         })
     }
 
-    /// Drops the chunks that no follower needs. The chunk being filled is retained as long as there are followers.
+    /// Drops the chunks of records that no log follower needs. The chunk being filled is retained as long as there are
+    /// followers.
     pub(crate) fn trim(&mut self) {
         while self.chunks.len() > usize::from(!self.followers.is_empty()) {
             let oldest = &self.chunks[0];

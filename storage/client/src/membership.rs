@@ -33,9 +33,9 @@ pub(crate) type UnreachableNodes = HashSet<NodeId>;
 /// The membership state machine and its driver's state.
 #[derive(Debug)]
 pub(crate) struct MembershipDriver {
-    /// The state machine. This lock is never held during I/O.
+    /// The membership state machine. This lock is never held during I/O.
     pub(crate) machine: Mutex<MembershipCore>,
-    /// Locked for the duration of requests to the metadata store.
+    /// The state used for requests to the metadata store. It is locked for the duration of those requests.
     store_state: Mutex<StoreState>,
     started_at: Instant,
 }
@@ -72,7 +72,8 @@ impl MembershipDriver {
         }
     }
 
-    /// Runs one tick during recovery. Returns whether any group's membership has changed.
+    /// Runs one tick of the membership state machine during recovery. Returns whether any group's membership has
+    /// changed.
     pub(crate) fn tick_recovery(
         &self,
         opening: &mut RecoveryCore,
@@ -199,8 +200,8 @@ fn run_tick_loop(watched: &Weak<VolumeCore>) {
 }
 
 impl Volume {
-    /// Sets the list of all nodes that have joined the cluster. From the next `follow_placement` on, those that the
-    /// volume does not use serve as spares, and replace a node that has been unreachable for `replace_after`.
+    /// Sets the list of all nodes that have joined the cluster. Those that the volume does not use serve as spares: one
+    /// replaces any node that has been unreachable for `replace_after`. Takes effect at the next `reload_placement`.
     pub fn set_spares(&self, joined: BTreeMap<NodeId, Zone>, replace_after: Option<Duration>) {
         let mut turn = self.core.membership_changes.store_state.lock();
         (turn.joined_nodes, turn.replace_after) = (joined, replace_after);

@@ -90,8 +90,8 @@ pub(crate) struct VolumeRecord {
     pub(crate) volume: VolumeId,
     /// The number of pages in each segment. It never changes.
     pub(crate) segment_pages: u64,
-    /// How many LSNs may be allocated above the allocation base. It never changes, because every recovery truncates
-    /// that many.
+    /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log. It never changes,
+    /// because every recovery truncates that many LSNs.
     pub(crate) allocation_limit: u64,
     /// The newest writer's epoch.
     pub(crate) volume_epoch: VolumeEpoch,

@@ -1,8 +1,8 @@
-//! A local copy of the metadata that cannot be rebuilt from the segments. A cluster member never trusts a store that is
-//! older than its copy.
+//! A local copy of the metadata that cannot be rebuilt from the segments. A cluster member never trusts a value in the
+//! metadata store that is older than its local copy.
 //!
-//! A store reuses revisions after it is restored, so each value carries its own version in a trailer. A value without a
-//! trailer comes from an earlier release and has version zero.
+//! A metadata store reuses revisions after it is restored, so each value carries its own version in a trailer. A value
+//! without a trailer comes from an earlier release and has version zero.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use std::time::UNIX_EPOCH;
 use crate::error::MetadataError;
 use crate::metadata::{MetadataStore, RevisedValue};
 
-/// The keys that are mirrored. The others need no copy: the layout is rebuilt from the segments, and roles and
-/// addresses are announced again.
+/// The metadata keys of which each cluster member keeps a local copy. The others need no copy: the layout is rebuilt
+/// from the segments, and roles and addresses are announced again.
 pub const MIRRORED_KEYS: &[&str] =
     &["registry", "credentials", "configuration", "origin", "archive", "archive-location", "reservation"];
 
 const TRAILER_PREFIX: &str = "\n#version ";
 const TRAILER_BYTES: usize = TRAILER_PREFIX.len() + 16 + 1 + 16;
 
-/// A value's change count and the time of its last change. If two values have the same count, the later one was derived
-/// from a stale value and ranks lower.
+/// The version of a mirrored metadata value: its change count and the time of its last change. Of two values with the
+/// same count, the later one ranks lower, because it was derived from a stale value.
 type Version = (u64, Reverse<u64>);
 
 /// A metadata store together with this cluster member's local copy of it.
@@ -36,7 +36,7 @@ impl MirroredMetadata {
         Self { store, copy, is_copy_failing: AtomicBool::new(false) }
     }
 
-    /// Returns the newest value that this member has seen, without contacting the store.
+    /// Returns the value of a key from the local copy, without contacting the metadata store.
     ///
     /// # Errors
     /// Fails if the copy cannot be read or has missed a change.
@@ -47,7 +47,8 @@ impl MirroredMetadata {
         Ok(self.copy.read(key)?.map(|copied| without_version(&copied.value).to_vec()))
     }
 
-    /// For every mirrored key, updates the store or the copy to the newer of their two values.
+    /// Synchronizes the metadata store and the local copy. For every mirrored key, the newer value overwrites the older
+    /// one.
     ///
     /// # Errors
     /// Fails if the store fails.
@@ -55,7 +56,8 @@ impl MirroredMetadata {
         MIRRORED_KEYS.iter().try_for_each(|key| self.read_newest(key).map(drop))
     }
 
-    /// Returns the newer of the store's and the copy's value, including its trailer, and updates the other.
+    /// Reads a key from both the metadata store and the local copy, and overwrites the older value with the newer.
+    /// Returns the newer value, including its version trailer.
     fn read_newest(&self, key: &str) -> Result<Option<RevisedValue>, MetadataError> {
         loop {
             // Read the copy first, so that a healthy store never appears to be the older one.

@@ -10,8 +10,9 @@ use crate::error::{MetadataError, VolumeError};
 use crate::growth::{find_group, read_groups, update_volume_record};
 use crate::metadata::{MetadataStore, VOLUME_KEY, VolumeRecord};
 
-/// The metadata key that lists the drained nodes still in one of the writer's quorums, at two bytes each. A membership
-/// is stored before it takes effect, so the groups' keys alone would release a node too early.
+/// The metadata key that lists the drained nodes that are still in one of the writer's quorums, as two bytes per node.
+/// A new membership is stored before it takes effect, so the stored memberships alone would show such a node as unused
+/// too early.
 const LEAVING_KEY: &str = "leaving";
 
 /// The number of segments on each node, and the nodes that may receive new ones.
@@ -19,8 +20,8 @@ const LEAVING_KEY: &str = "leaving";
 pub struct Placement {
     /// The active nodes, which receive new segments.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// The number of needed segments on each node. Zero means that the change that removes the node's last segment has
-    /// not taken effect yet.
+    /// The number of segments that the volume still needs on each node. A node has an entry of zero while the removal
+    /// of its last segment is stored but not yet in effect.
     pub segments: BTreeMap<NodeId, usize>,
     /// The number of full (not tail) segments on each node.
     pub full_segments: BTreeMap<NodeId, usize>,
@@ -54,7 +55,7 @@ impl Placement {
         Ok(Self { nodes: record.nodes, segments, full_segments })
     }
 
-    /// Counts the segments of `groups`. The `nodes` list is left empty.
+    /// Creates a placement by counting the segments of `groups` on each node. The list of active nodes is left empty.
     pub(crate) fn from_groups(groups: &[Arc<Membership>]) -> Self {
         let mut placement = Self::default();
         groups.iter().for_each(|group| placement.count_group(group));
@@ -124,8 +125,8 @@ impl Placement {
         nodes
     }
 
-    /// Chooses the nodes for a new group. In each zone, the node with fewer full segments comes first and gets the full
-    /// segment.
+    /// Chooses the nodes for a new protection group. In each zone, the node with fewer full segments comes first and
+    /// gets the full segment.
     pub(crate) fn choose_nodes_for_group(
         &self,
         pg: u32,

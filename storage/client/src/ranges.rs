@@ -39,7 +39,7 @@ impl FilteredScan {
         self.pages.load(Ordering::Relaxed)
     }
 
-    /// The number of filtered pages that the nodes have also aggregated.
+    /// The number of filtered pages whose rows the nodes have aggregated.
     pub fn aggregated_pages(&self) -> u64 {
         self.aggregated_pages.load(Ordering::Relaxed)
     }

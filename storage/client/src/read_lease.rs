@@ -1,4 +1,5 @@
-//! Drives the read lease: supplies its clock, and lets sessions read the lease's age without a lock.
+//! Tracks when a quorum of segments last confirmed that this writer is not fenced (the read lease). Sessions can read
+//! the time since then without a lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -6,7 +7,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redoubt_protocol::{ReadLease, RequestId, Status, WriterCore};
 
-/// Set in the IDs of lease confirmation requests. The lower bits hold the time at which the request was sent.
+/// The bit that marks a request ID as that of a read lease confirmation. The lower bits hold the time at which the
+/// request was sent.
 const CONFIRM_REQUEST: u64 = 1 << 59;
 
 pub(crate) struct LeaseConfirmation {

@@ -19,11 +19,11 @@ use crate::reads::{PageSource, READ_TIMEOUT, ReadPlan, ReadTracker, rank_and_rot
 use crate::startup::Receiver;
 use crate::transport::Transport;
 
-/// Set in the IDs of a reader's requests, because after promotion the read-only and the writable volume share one
-/// transport.
+/// The bit that marks a request ID as a reader's. It is needed because, after a promotion, the read-only and the
+/// writable volume share one transport.
 const READER_REQUEST: u64 = 1 << 60;
-/// The minimum delay between attempts while connections to the nodes are being made, or a new writer is opening the
-/// volume.
+/// The minimum delay between attempts to read a page. Reads are retried while connections to the nodes are being made,
+/// or a new writer is opening the volume.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
 /// A volume opened by a reader instance, which can only read pages.
@@ -43,7 +43,7 @@ struct Layout {
 }
 
 impl Layout {
-    /// Whether this layout is older than `known`, which means that it came from a stale store.
+    /// Whether this layout is older than `known`, which means that it came from a stale metadata store.
     fn is_behind(&self, known: &Self) -> bool {
         (self.volume_epoch, self.groups.len()) < (known.volume_epoch, known.groups.len())
     }
@@ -77,8 +77,8 @@ impl ReadOnlyVolume {
         }))
     }
 
-    /// Advances each group's tail LSN to the given durable records. A read point may only be used after all records up
-    /// to it were passed here.
+    /// Updates each protection group's last known LSN from the given durable records. All records up to a read point
+    /// must be passed here before pages are read as of it.
     pub fn advance_tails(&self, records: impl Iterator<Item = (PgId, Lsn)>) {
         let mut tails = self.tails.write();
         for (pg, lsn) in records {

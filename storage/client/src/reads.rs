@@ -22,12 +22,14 @@ use crate::transport::Transport;
 /// be reprogrammed for every read.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(5);
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
-/// This many consecutive pages are requested from the same segment first, to benefit from its kernel's read-ahead.
+/// The size of a stripe: a run of consecutive pages whose reads all go to the same segment first, to benefit from its
+/// kernel's read-ahead.
 pub(crate) const STRIPE_PAGES: u64 = 4096;
-/// The minimum number of stripes per segment. Stripes are shortened for small segments.
+/// The minimum number of stripes (runs of pages that are read from the same copy) per segment. Stripes are shortened
+/// for small segments.
 const MIN_STRIPES: u64 = 64;
-/// After this long without a response, all segments are retried, at growing intervals. A request is lost if its
-/// connection breaks.
+/// How long a read waits without any response before it is resent to all segments. The interval grows after that.
+/// Resending is needed because a request is lost if its connection breaks.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// If no segment responds for this long, the volume is reported as unavailable.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,13 +74,14 @@ struct PendingRead {
 struct ReadResponses {
     /// Replies that have not been validated yet. The waiting thread validates them.
     replies: Vec<(Address, SharedBytes)>,
-    /// The segments that have rejected the read since the last decision on which to retry.
+    /// The segments that have rejected the read and have not been considered for a retry yet, each with its reason.
     rejected_by: Vec<(Address, RejectReason)>,
     rejections: Vec<RejectReason>,
     terminal_error: Option<VolumeError>,
 }
 
-/// The segments from which to request a page, in order of preference, with the epochs and group tail to send.
+/// The plan for a page read: the segments to try, in order of preference, and the epochs and the group's last LSN to
+/// put in the request.
 pub(crate) struct ReadPlan {
     pub(crate) targets: Vec<(Address, NodeId, Epochs)>,
     /// The number of leading `targets` that are equally likely to have the page.
@@ -165,7 +168,8 @@ impl ReadTracker {
 /// Validates and decodes a response. Returns `None` if it is damaged.
 type ResponseDecoder<'a, T> = &'a dyn Fn(&[u8]) -> Option<T>;
 
-/// Decodes and verifies a page. The client verifies it again so that corruption in transit is also detected.
+/// Decodes a page and verifies its checksum. The node has verified it already, but this also detects corruption in
+/// transit.
 pub(crate) fn verified_page(id: PageId, image: &[u8]) -> Option<Page> {
     redoubt_protocol::decode_served_page(Some(id), image, crate::decompress)
 }
@@ -183,7 +187,7 @@ pub(crate) struct ActiveRead {
     requests: Vec<RequestId>,
 }
 
-/// A volume from which pages are read: the writer's or a reader's.
+/// A volume from which pages can be read. It is implemented by the writer's volume and by a reader's read-only volume.
 pub(crate) trait PageSource {
     fn reads(&self) -> &ReadTracker;
     fn transport(&self) -> &dyn Transport;
@@ -317,9 +321,11 @@ pub(crate) trait PageSource {
         Err(error_from_rejections(&refusals, asking.page, asking.at))
     }
 
-    /// Called once all segments were tried. After a short delay, requeues those whose rejection is transient, with the
-    /// current epochs: the only one of three full segments that could have served the read may just have died. Returns
-    /// whether a response is still possible.
+    /// Requeues the segments that rejected a read for a transient reason, after a short delay and with the current
+    /// epochs. Returns whether a response is still possible.
+    ///
+    /// It is called once all segments were tried. The retry matters because the only up-to-date full segment may just
+    /// have failed.
     fn requeue_retryable(&self, asking: &mut ActiveRead) -> Result<bool, VolumeError> {
         let mut state = asking.pending.state.lock();
         let again: Vec<_> =
@@ -343,7 +349,8 @@ pub(crate) trait PageSource {
 }
 
 impl PageSource for VolumeCore {
-    /// For a writer, epoch mismatches are also transient, because it synchronizes its segments' epochs with its own.
+    /// Whether a rejection is transient. For a writer that includes a mismatched history or membership, because the
+    /// writer itself brings its segments up to date.
     fn is_transient(reason: RejectReason) -> bool {
         use RejectReason::{Behind, NeedHistory, NeedMembership, StaleMembership};
         matches!(reason, Behind { .. } | NeedHistory { .. } | NeedMembership { .. } | StaleMembership { .. })
@@ -396,7 +403,8 @@ impl PageSource for VolumeCore {
     }
 }
 
-/// Sorts segments by rank, and rotates those of the best rank by `stripe`. Returns the number of segments of that rank.
+/// Sorts segments by rank. Those of the best rank are then rotated by `stripe` positions, so that different page ranges
+/// prefer different segments. Returns how many have the best rank.
 pub(crate) fn rank_and_rotate<T, R: Ord>(segments: &mut [T], stripe: u64, rank: impl Fn(&T) -> R) -> usize {
     segments.sort_by_key(&rank);
     let Some(best) = segments.chunk_by_mut(|a, b| rank(a) == rank(b)).next() else { return 0 };

@@ -36,15 +36,15 @@ pub struct VolumeParameters {
     pub volume: VolumeId,
     /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// How many LSNs may be allocated above the allocation base.
+    /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log.
     pub allocation_limit: u64,
-    /// Zero, unless the volume will be filled with another volume's pages. In that case its own LSNs start far above
-    /// this one.
+    /// The last LSN of the volume whose pages this one will be filled with, or zero for an empty volume. If it is not
+    /// zero, the new volume's LSNs start far above it.
     pub base_lsn: Lsn,
     /// The nodes on which every protection group has a segment, and their zones.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// Whether to use tail segments, so that only one segment per zone stores page images. Requires nodes with their
-    /// own shards.
+    /// Whether to use tail segments, which store only records, so that only one segment per zone stores page images.
+    /// Requires that nodes do not share shards.
     pub has_tails: bool,
     /// The number of segments in each group. `nodes` must span exactly the zones that this requires.
     pub copies: Copies,
@@ -55,7 +55,8 @@ pub struct VolumeParameters {
 pub struct WriterOptions {
     /// The maximum number of bytes of records above VDL.
     pub max_unacked_bytes: u64,
-    /// The maximum number of bytes that are retained for slower segments after a write quorum has acknowledged them.
+    /// The maximum number of bytes of records that are retained for slower segments after a write quorum has
+    /// acknowledged them.
     pub max_straggler_bytes: u64,
 }
 
@@ -72,9 +73,11 @@ pub struct OpenOptions {
     pub writer: WriterOptions,
     /// The nodes that have joined the cluster. This need not include the nodes listed in the volume record.
     pub nodes: Vec<(NodeId, Zone)>,
-    /// If set, `open` returns during a slow recovery as soon as pages can be read, and recovery continues in the
-    /// background. Commits wait for it to finish and also for this duration, the read lease that unreachable segments
-    /// may have granted to the previous writer.
+    /// Enables reads before a slow recovery has finished. If set, `open` returns as soon as pages can be read, and
+    /// recovery continues in the background.
+    ///
+    /// The value is the length of the read lease that unreachable segments may have granted to the previous writer.
+    /// Commits wait both for recovery to finish and for that lease to expire.
     pub early_reads: Option<Duration>,
 }
 
@@ -93,9 +96,10 @@ pub struct Receiver {
 
 #[derive(Default)]
 struct ReceiverShared {
-    /// Set once the volume is open. From then on, messages are delivered to it.
+    /// The open volume's shared state. Once it is set, messages are delivered to it.
     core: OnceLock<Arc<VolumeCore>>,
-    /// On a reader, the read-only volume that receives the responses to its page reads, even after promotion.
+    /// The read-only volume of a reader instance. It receives the responses to its page reads, even after the instance
+    /// is promoted.
     reader: OnceLock<Arc<ReadOnlyVolume>>,
     startup_messages: Mutex<VecDeque<Message>>,
     arrived: Condvar,
@@ -152,8 +156,8 @@ impl Receiver {
         self.shared.core.get().map_or(Lsn::ZERO, |core| core.read_floor())
     }
 
-    /// Requests an announcement once VDL and the read floor have reached `lsn`, because the nodes cannot free space
-    /// until then.
+    /// Arranges for VDL and the read floor to be sent to the nodes once both have reached `lsn`. The nodes cannot free
+    /// space until then.
     pub fn request_positions(&self, lsn: Lsn) {
         if let Some(core) = self.shared.core.get() {
             core.request_positions(lsn);
@@ -177,9 +181,11 @@ impl Receiver {
         }
     }
 
-    /// Announces positions that have advanced, checks whether this writer is fenced, and, with `resend`, resends
-    /// messages that made no progress. A transport must call this every few round trips if it can lose messages, or if
-    /// its nodes only learn positions from messages.
+    /// Does the volume's periodic work. It sends VDL and the read floor to the nodes if they have advanced, and checks
+    /// whether this writer is fenced. With `resend`, it also resends unacknowledged messages.
+    ///
+    /// A transport must call this every few round trips if it can lose messages, or if its nodes learn those LSNs only
+    /// from messages.
     pub fn tick(&self, resend: bool) {
         if let Some(core) = self.shared.core.get() {
             core.tick(resend);
@@ -202,8 +208,8 @@ impl Receiver {
         }
     }
 
-    /// Passes the currently unreachable nodes to `core`. Call this after `core` is published, because later changes are
-    /// reported to it directly.
+    /// Passes the currently unreachable nodes to `core`. Call this after `core` is attached to this receiver, because
+    /// only later changes are reported to it directly.
     fn sync_unreachable(&self, core: &VolumeCore) {
         self.shared.unreachable.lock().iter().for_each(|node| core.set_reachable(*node, false));
     }
@@ -233,7 +239,8 @@ impl Volume {
     /// Creates a volume with one protection group, and opens it.
     ///
     /// # Errors
-    /// Returns `Exists` if there is a volume already. Also fails if the nodes or the metadata store do not respond.
+    /// Returns `AlreadyExists` if there is a volume already. Also fails if the nodes or the metadata store do not
+    /// respond.
     pub fn create(
         shape: &VolumeParameters,
         options: WriterOptions,
@@ -321,7 +328,8 @@ impl Volume {
     }
 }
 
-/// A volume that branches off another skips this many LSNs, so that any LSN shows which of the two it belongs to.
+/// The number of LSNs that a clone or restored volume skips after those of its source volume, so that any LSN shows
+/// which of the two it belongs to.
 const BRANCH_GAP_LSNS: u64 = 1 << 40;
 
 /// Creates the segments of group 0 and records the group in the metadata store.

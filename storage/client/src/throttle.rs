@@ -19,18 +19,20 @@ use crate::core::{VolumeCore, WriteState};
 use crate::disk_full::FreeingSpaceGuard;
 use crate::volume::{STALL_TIMEOUT, Volume};
 
-/// A thread that has appended this many bytes without requesting admission waits at its next reservation.
+/// The number of bytes that a thread may append without requesting admission from the write throttle. Beyond that, it
+/// is forced to wait at its next reservation.
 const OVERDUE_BYTES: u32 = 16 * PORTION_BYTES;
 /// How long a node's report of its log usage stays in effect. The node repeats it every second.
 const LOG_FILL_LIFETIME: Duration = Duration::from_millis(2500);
 
 thread_local! {
-    /// The recent writes of the session that this thread is running, or else those of the thread itself.
+    /// The write throttle's counters for the session that this thread is running. Outside a session, they count the
+    /// thread's own writes.
     static WRITES: Cell<RecentWrites> = const { Cell::new(RecentWrites::NONE) };
     static DEFERRALS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Stores a session's recent-write counters while no thread is running the session.
+/// A session's counters for the write throttle, saved here while no thread is running the session.
 #[derive(Debug, Default)]
 pub struct SessionWrites(AtomicU64);
 
@@ -45,13 +47,13 @@ impl SessionWrites {
     }
 }
 
-/// How a follower slows down writers.
+/// How a log follower slows down writers when it lags.
 #[derive(Clone, Copy, Debug)]
 pub enum Backpressure {
-    /// By how much of the follower's memory limit is in use, down to this many bytes per second for all sessions
-    /// together.
+    /// Writers are slowed according to how much of the follower's memory limit is in use. The value is the minimum
+    /// write rate, in bytes per second for all sessions together.
     Archive(NonZeroU64),
-    /// By a lag that the follower measures itself.
+    /// Writers are slowed according to a lag that the follower measures itself.
     Measured(Pressure),
 }
 
@@ -75,19 +77,21 @@ impl Drop for DeferredThrottle {
     }
 }
 
-/// Whether this thread must request admission before it writes more rows.
+/// Whether this thread must request admission from the write throttle before it writes more rows.
 #[inline]
 pub fn is_throttle_due() -> bool {
     WRITES.get().is_due() && DEFERRALS.get() == 0
 }
 
-/// Whether this thread must be admitted before it gets another reservation.
+/// Whether this thread has appended so much that it must wait for the write throttle before it reserves more log
+/// capacity.
 #[inline]
 pub fn is_throttle_overdue() -> bool {
     WRITES.get().unadmitted_bytes() >= OVERDUE_BYTES && DEFERRALS.get() == 0
 }
 
-/// Records that this thread's transaction has ended, and calls `wait` if the session must request admission now.
+/// Records that this thread's transaction has ended, and calls `wait` if the session must now request admission from
+/// the write throttle.
 #[inline]
 pub fn throttle_between_transactions(wait: impl FnOnce()) {
     if WRITES.get().is_due_between_transactions() && DEFERRALS.get() == 0 {
@@ -105,7 +109,7 @@ pub(crate) fn count_appended(bytes: u64) {
 pub(crate) struct ThrottleDriver {
     pub(crate) machine: Throttle,
     started_at: Instant,
-    /// The sleeping sessions, by ticket number. Only the next one in the queue is woken.
+    /// The sessions that are waiting for admission, by ticket number. Only the next one in the queue is woken.
     sleepers: BTreeMap<u64, Arc<Condvar>>,
     /// How full each shard's log is, keyed by the segment that reported it.
     log_fills: BTreeMap<SegmentId, LogFill>,
@@ -127,19 +131,20 @@ impl ThrottleDriver {
         }
     }
 
-    /// The throttle's clock. It starts at one second, so that a session that was never admitted does not appear to be a
-    /// fast writer.
+    /// Converts `now` to the throttle's clock, in microseconds. The clock starts at one second, so that a session that
+    /// was never admitted does not appear to be a fast writer.
     pub(crate) fn time_us(&self, now: Instant) -> u64 {
         1_000_000 + now.duration_since(self.started_at).as_micros() as u64
     }
 
-    /// The session to notify, after the lock is released, when VDL, the pressure or the queue has changed.
+    /// The condition variable of the next session in the throttle's queue. Notify it, after the lock is released, when
+    /// VDL, the rate limit or the queue has changed.
     pub(crate) fn next_sleeper(&self) -> Option<Arc<Condvar>> {
         self.sleepers.get(&self.machine.next_in_queue()?).cloned()
     }
 
-    /// The log usage, in thousandths, that drives throttling. A quorum tolerates one slow node, so with
-    /// `has_spare_node` the fullest node is ignored.
+    /// How full the fullest node's log is, in thousandths. A quorum tolerates one slow node, so with `has_spare_node`
+    /// the second fullest node is used instead.
     fn log_fill(&mut self, now: Instant, has_spare_node: bool) -> u16 {
         self.log_fills.retain(|_, fill| now < fill.expires);
         let fullest = self.log_fills.values().max_by_key(|fill| fill.permille).map(|fill| fill.node);
@@ -175,7 +180,7 @@ impl VolumeCore {
         Pressure::strongest(writing.tail.pressures(now).chain(of_log))
     }
 
-    /// Adds this thread's session to the admission queue.
+    /// Adds this thread's session to the write throttle's admission queue.
     fn request_admission(&self) -> Ticket {
         let mut writing = self.write_state.lock();
         let now = Instant::now();
@@ -265,14 +270,15 @@ impl Drop for ThrottleWait<'_> {
 }
 
 impl Volume {
-    /// Requests admission for the bytes that this thread's session has appended. Returns `None` if the session may
-    /// continue at once.
+    /// Requests permission from the write throttle for this thread's session to continue appending. Returns `None` if
+    /// the session may continue at once.
     pub fn request_admission(&self) -> Option<ThrottleWait<'_>> {
         let ticket = self.core.wait_for_admission(self.core.request_admission(), Duration::ZERO)?;
         Some(ThrottleWait { core: &self.core, ticket: Some(ticket) })
     }
 
-    /// The backlog as a duration, and why and for how long sessions have waited.
+    /// The write throttle's statistics: the age of the oldest bulk write that is not durable yet, and why and for how
+    /// long sessions have waited.
     pub fn throttle_status(&self) -> ThrottleStatus {
         let throttling = &self.core.write_state.lock().throttling;
         throttling.machine.status(throttling.time_us(Instant::now()))

@@ -3,7 +3,7 @@
 use redoubt_page::PgId;
 use redoubt_protocol::{Message, NodeId, Pace};
 
-/// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::Receiver`] with which the
+/// Sends messages to nodes. Responses are delivered, from any thread, to the [`crate::MessageReceiver`] with which the
 /// transport was created.
 pub trait Transport: Send + Sync {
     /// Sends a message to a node. The message may be lost, but must not be altered.
@@ -35,23 +35,23 @@ pub trait Transport: Send + Sync {
         true
     }
 
-    /// Signals that there are messages to collect with [`crate::Receiver::drain_outgoing`]. The transport collects them
-    /// when it is ready to send, and until then they accumulate.
+    /// Signals that there are messages to collect with [`crate::MessageReceiver::drain_outgoing`]. The transport
+    /// collects them when it is ready to send, and until then they accumulate.
     fn notify_outgoing(&self);
 
-    /// Like `notify_outgoing`, for a caller that holds no lock and is about to wait. The transport may collect and send
-    /// on the caller's thread.
+    /// Like `notify_outgoing`, but the transport may collect and send the messages on the caller's thread. The caller
+    /// must hold no lock, and should be about to wait anyway.
     fn notify_outgoing_inline(&self) {
         self.notify_outgoing();
     }
 }
 
-/// Selects the messages that a transport collects with [`crate::Receiver::drain_outgoing`].
+/// Selects the messages that a transport collects with [`crate::MessageReceiver::drain_outgoing`].
 #[derive(Clone, Copy)]
 pub struct DrainOptions<'a> {
     /// Whether the transport currently accepts messages for a node's segment of a group.
     pub accepts: &'a dyn Fn(NodeId, PgId) -> bool,
-    /// The pacing, which determines the batches that are sent.
+    /// The pacing mode, which determines how many batches are sent and to which segments.
     pub pace: Pace,
     /// The approximate limit on bytes of records, counting every copy. With zero, only messages without records are
     /// collected.

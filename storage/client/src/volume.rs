@@ -39,8 +39,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Whether a page with this LSN is inherited from a clone's origin. Its record must then be a full image, which the
-    /// reservation has space for.
+    /// Whether a page with this LSN is still unchanged from the volume that this one was cloned from. The page's next
+    /// record must then be a full image, which the reservation has space for.
     #[inline]
     pub fn is_inherited(&self, page_lsn: Lsn) -> bool {
         page_lsn <= self.core.reads.inheritance.lsn() && page_lsn > Lsn::ZERO
@@ -143,7 +143,7 @@ impl Volume {
     }
 
     /// Like `reserve`, but returns `None` when the log stalls briefly, so that the caller can check for cancellation.
-    /// The caller must request throttle admission itself.
+    /// It does not wait for the write throttle, so the caller must do that itself.
     ///
     /// # Errors
     /// Same as `reserve`.
@@ -200,7 +200,8 @@ impl Volume {
         Ok(budget.map(|budget| Reservation { core: Arc::clone(&self.core), budget: Some(budget) }))
     }
 
-    /// The number of bytes to reserve. On a clone, this allows for any record to become a full page image.
+    /// The number of bytes to reserve for a mini-transaction. On a clone, this allows for any record to become a full
+    /// page image.
     fn bytes_to_reserve(&self, records: u32, bytes: u32) -> u32 {
         bytes + self.origin_lsn().map_or(0, |_| records * (PAGE_BYTES as u32 + 16))
     }
@@ -279,12 +280,13 @@ impl Volume {
         self.watch_durable(lsn).await
     }
 
-    /// The first half of `wait_durable`: triggers sending of all records up to `lsn`. May make system calls.
+    /// Triggers the sending of all records up to `lsn`, without waiting for them to become durable. May make system
+    /// calls.
     pub fn send_up_to(&self, lsn: Lsn) {
         self.core.send_up_to(lsn);
     }
 
-    /// The second half of `wait_durable`: waits without triggering a send.
+    /// Waits until `lsn` is durable, without triggering a send. The caller does that with `send_up_to`.
     ///
     /// # Errors
     /// Same as `wait_durable`.
@@ -292,7 +294,8 @@ impl Volume {
         self.core.waiters.wait(lsn).await
     }
 
-    /// Like `watch_durable`, for a client that must not wait forever.
+    /// Waits until `lsn` is durable, without triggering a send. Gives up if the disks stay full, because a client's
+    /// commit must not wait forever.
     ///
     /// # Errors
     /// Same as `wait_durable`. Also fails if the nodes' disks have been full for too long.
@@ -303,7 +306,7 @@ impl Volume {
     /// Like `wait_durable`, but blocks the thread.
     ///
     /// # Errors
-    /// Same as `watch_commit`.
+    /// Same as `wait_commit_no_send`.
     pub fn wait_durable_blocking(&self, lsn: Lsn) -> Result<(), VolumeError> {
         self.core.send_up_to(lsn);
         if crate::FreeingSpaceGuard::is_active() && lsn > self.vdl() {
@@ -359,7 +362,8 @@ impl Volume {
         self.core.tick(false);
     }
 
-    /// Reads the list of active nodes, and from now on moves segments off all other nodes.
+    /// Reloads the list of active nodes from the metadata store. From then on, the writer moves segments off all other
+    /// nodes.
     ///
     /// # Errors
     /// Fails if the metadata store fails.
@@ -423,7 +427,7 @@ impl Volume {
 pub struct VolumeStatus {
     /// The number of segments that each group should have.
     pub copies: Copies,
-    /// The number of groups that are not quiescent.
+    /// The number of protection groups that are not idle, so that the writer still sends messages to them.
     pub awake_groups: usize,
     /// This writer's volume epoch.
     pub volume_epoch: VolumeEpoch,

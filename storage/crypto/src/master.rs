@@ -115,7 +115,7 @@ impl MasterKeys {
     /// Decrypts a message that was encrypted with any of the keys and bound to `context`.
     ///
     /// # Errors
-    /// `Unknown` or `Damaged`.
+    /// `UnknownKey` or `Damaged`.
     pub fn decrypt(&self, context: &[u8], bytes: &[u8]) -> Result<Vec<u8>, KeyError> {
         let id = KeyId::from_ciphertext(bytes).ok_or(NotAuthentic)?;
         let key = self.0.iter().find(|key| KeyId::from_key(key) == id).ok_or(KeyError::Unknown(id))?;
@@ -132,7 +132,8 @@ impl KeyId {
         encrypted.first_chunk().copied().map(Self)
     }
 
-    /// Derives a key's ID. The label is shorter than a salt, so the ID cannot be part of any message's key.
+    /// Derives a key's ID from a fixed label. Message keys are derived in the same way from a salt, but the label is
+    /// shorter than any salt, so the ID never reveals part of a message key.
     fn from_key(key: &Cipher) -> Self {
         Self::from_ciphertext(key.derive(b"key id").as_ref()).expect("SHA-256 is longer than an id")
     }

@@ -177,7 +177,8 @@ fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskS
     DiskStorage::open(directory, options.device, PortableOptions::for_shards(options.shards))
 }
 
-/// Handles a fatal shard error. After one, only rereading the disk can tell what is durable.
+/// Handles a fatal shard error, by stopping the process or failing the volume. After such an error, only rereading the
+/// disk can show what is durable.
 fn fail(error: &ShardError, on_failure: OnFailure, receiver: &Receiver) {
     match on_failure {
         OnFailure::FailVolume => receiver.fail(error.to_string()),

@@ -25,7 +25,8 @@ pub struct EmbeddedOptions {
     pub segment_pages: u64,
     /// The number of nodes. Fixed when the cluster is created.
     pub copies: Copies,
-    /// How many LSNs may be allocated above the allocation base. Fixed when the cluster is created.
+    /// The maximum number of LSNs that a writer may allocate beyond the durable end of the log. Fixed when the cluster
+    /// is created.
     pub allocation_limit: u64,
     /// A new volume's LSNs start above this value.
     pub base_lsn: Lsn,
@@ -41,9 +42,9 @@ pub struct EmbeddedOptions {
     pub on_failure: OnFailure,
 }
 
-/// The smallest allowed log size limit. The log must hold several rounds of maximum-size batches, with six copies each,
-/// for several groups at once. Batches fetched together do not yet report their own durability, and their space cannot
-/// be freed until a later batch does.
+/// The smallest allowed limit on the log's size. The log must hold several rounds of maximum-size batches, with six
+/// copies each, for several groups at once. Several rounds are needed because a batch's space can only be freed once a
+/// later batch reports it as durable.
 pub const MIN_LOG_BYTES: u64 = 64 << 20;
 
 impl EmbeddedOptions {

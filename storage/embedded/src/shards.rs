@@ -32,7 +32,7 @@ const MAX_STORES: usize = 3;
 /// The configuration of the shards to run.
 #[derive(Clone, Debug)]
 pub struct ShardPlan {
-    /// The nodes. Every shard holds a part of each node.
+    /// The storage nodes to run. Every shard holds a part of each node.
     pub nodes: Vec<NodeId>,
     /// The number of executor threads, from one to [`MAX_SHARDS`].
     pub executors: usize,
@@ -49,9 +49,9 @@ pub type ConnectOutbound = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + S
 pub struct Shards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
-    /// Dropping it ends the thread that ticks the shards.
+    /// The sender whose drop ends the thread that ticks the shards.
     clock: Option<mpsc::Sender<()>>,
-    /// Dropping these ends the threads that only work on pages.
+    /// The senders whose drop ends the helper threads, which only work on pages.
     helpers: Vec<oneshot::Sender<()>>,
 }
 
@@ -135,10 +135,11 @@ impl Shards {
         Ok(shards)
     }
 
-    /// [`Self::start`] without type parameters, so that the caller's crate does not compile the whole storage node again.
+    /// The same as [`Self::start`], but without type parameters, so that the caller's crate does not compile the whole
+    /// storage node again.
     ///
     /// # Errors
-    /// As `start`.
+    /// Same as `start`.
     pub fn start_on_disk(
         storage: &DiskStorage,
         plan: &ShardPlan,

@@ -10,7 +10,7 @@ use redoubt_protocol::{Message, NodeId, Origin, Pace};
 
 use crate::shards::Shards;
 
-/// The one writer of an embedded cluster.
+/// The sender handle that identifies the only writer of an embedded cluster to the shards.
 pub(crate) const WRITER: Origin = Origin::new(1);
 
 /// Delivers a writer's messages to the shards, each of which holds a part of every node.

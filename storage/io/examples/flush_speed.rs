@@ -1,4 +1,5 @@
-//! How long a commit's write and flush take: one 4 KiB block at a time, in a directory given as the argument.
+//! Measures how long a commit's write and flush take, by writing one 4 KiB block at a time in the directory given as
+//! the argument.
 //!
 //! `cargo run --release -p redoubt-io --example flush_speed -- DIRECTORY`
 

@@ -22,13 +22,13 @@ pub struct IoBuf {
     pool: Option<IoBufPool>,
 }
 
-/// The maximum number of pooled buffers. The next two constants bound the size of one: larger buffers are rare, and
-/// smaller ones would not fit the next request.
+/// The maximum number of pooled buffers. Only those between `MIN_POOLED_BYTES` and `MAX_POOLED_BYTES` count: larger
+/// buffers are rare, and smaller ones would not fit the next request.
 const SPARE_COUNT: usize = 4;
 const SPARE_MIN_BYTES: usize = 64 << 10;
 const SPARE_MAX_BYTES: usize = 512 << 10;
-/// Larger buffers, up to [`HUGE_BYTES`], are backed by huge pages, so that a direct write reaches the device in a few
-/// segments instead of hundreds. One such buffer is pooled.
+/// The size of a huge page. Buffers above `MAX_POOLED_BYTES`, up to [`HUGE_BUFFER_BYTES`], are backed by huge pages, so
+/// that a direct write reaches the device in a few segments instead of hundreds. One such buffer is pooled.
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 const HUGE_BYTES: usize = 2 * HUGE_PAGE_BYTES;
 const HUGE_BACKING_BYTES: usize = HUGE_BYTES + HUGE_PAGE_BYTES;

@@ -29,11 +29,11 @@ use image::SplitMix64;
 /// The kind of file operation to fail once with EIO. See [`CrashSimStorage::inject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
-    /// A write. The first half of its bytes is still written, except to a control file, which is unchanged.
+    /// A write fails. The first half of its bytes is still written, except to a control file, which is unchanged.
     Write,
-    /// A flush. Its data is lost, although the file appears clean afterwards.
+    /// A flush fails. Its data is lost, although the file appears clean afterwards.
     Flush,
-    /// A read.
+    /// A read fails.
     Read,
 }
 
@@ -60,7 +60,7 @@ impl CrashSimStorage {
 
     /// Simulates a crash. Open devices fail from now on, and operations in progress never succeed. `seed` determines
     /// what remains of unflushed data, and whether a control file being replaced has its old or new contents. Injected
-    /// faults and held flushes are cleared; the capacity limit stays.
+    /// faults and paused flushes are cleared; the capacity limit stays.
     pub fn kill(&self, seed: u64) {
         self.disk().kill(seed);
     }
@@ -82,7 +82,7 @@ impl CrashSimStorage {
         self.disk().capacity_bytes = capacity_bytes;
     }
 
-    /// Pauses flushes and control file writes: they start, but do not complete until they are released.
+    /// Pauses flushes and control file writes: they start, but do not complete until they are resumed.
     pub fn hold_flushes(&self) {
         self.disk().is_holding = true;
     }
@@ -162,7 +162,7 @@ impl CrashSimStorage {
         Ok(Handle { storage: self.clone(), image, boot: disk.boot })
     }
 
-    /// Starts a flush or control file write, and waits for its release if flushes are held.
+    /// Starts a flush or control file write. If flushes are paused, waits until they are resumed.
     async fn persist(&self, begin: impl FnOnce(&mut Disk) -> io::Result<PendingSync>) -> io::Result<()> {
         let receiver = {
             let mut disk = self.disk();
@@ -385,11 +385,11 @@ enum PendingSync {
 #[derive(Debug, Default)]
 struct Disk {
     names: BTreeMap<String, Entry>,
-    /// File contents by number rather than by name, because a removed file stays usable through open handles until the
-    /// next kill.
+    /// The files' contents, by ID rather than by name, because a removed file stays usable through open handles until
+    /// the next simulated crash.
     images: BTreeMap<u64, SimulatedFile>,
     next_image: u64,
-    /// How often the machine was killed.
+    /// The number of simulated crashes so far.
     boot: u64,
     /// A logical clock that orders writes and flushes.
     time: u64,

@@ -83,7 +83,7 @@ pub trait PageDevice {
     /// As [`LogDevice::write_at`]. The file must already have been grown to cover the range.
     async fn write_at(&self, offset: u64, bytes: IoBuf) -> io::Result<()>;
 
-    /// Makes durable every write and growth that completed before this call.
+    /// Makes durable every write and file extension that completed before this call.
     ///
     /// # Errors
     /// As [`LogDevice::flush`].

@@ -15,14 +15,14 @@ use crate::uring::{self, Ring, UringFile};
 /// The requested I/O backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IoMethod {
-    /// io_uring if the kernel permits it, and blocking calls otherwise.
+    /// Use io_uring if the kernel permits it, and blocking calls otherwise.
     #[default]
     Auto,
-    /// io_uring, with no fallback.
+    /// Use io_uring, with no fallback.
     IoUring,
-    /// io_uring through glommio, with no fallback.
+    /// Use io_uring through glommio, with no fallback.
     Glommio,
-    /// Blocking calls on a few threads.
+    /// Use blocking calls on a few threads.
     Portable,
 }
 

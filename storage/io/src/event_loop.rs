@@ -91,8 +91,8 @@ pub(crate) fn run<F: Future>(future: F, sleep: &mut impl EventWaiter) -> io::Res
     }
 }
 
-/// Sleeps on an idle ring. Meanwhile, other threads may poll the future through `lend_thread`; its output or panic is
-/// then returned or resumed here.
+/// Sleeps on an io_uring that has no operations in flight. Meanwhile, other threads may poll the future through
+/// `lend_thread`. If the future finishes or panics on such a thread, its output is returned or its panic resumed here.
 #[expect(unsafe_code, reason = "see the module `lending`")]
 fn sleep_shared<F: Future>(
     mut ring: Ring,

@@ -16,7 +16,7 @@ use crate::event_loop::LoopWaker;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LendingPhase {
     None,
-    /// The thread is inside `lend_thread`, and available to the event loop that it wakes.
+    /// The thread is inside `lend_thread`, and may be used to poll the future of the event loop that it wakes.
     Offered,
     /// The thread is polling another thread's future.
     Lent {
@@ -63,8 +63,8 @@ pub(crate) fn is_lent() -> bool {
     matches!(PHASE.get(), LendingPhase::Lent { .. })
 }
 
-/// Uses up the one write that a lent thread may perform. Returns false if the thread is not lent or has already
-/// written.
+/// Takes the permission for the one write that a thread may perform while it polls another thread's future. Returns
+/// false if the thread is not doing that, or has already written.
 pub(crate) fn take_write_permit() -> bool {
     is_lent()
         && PHASE.replace(LendingPhase::Lent { may_write: false }) == LendingPhase::Lent { may_write: true }

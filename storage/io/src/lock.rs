@@ -29,7 +29,7 @@ pub enum LockError {
     /// The lock is held by another process, or by another handle in this process.
     #[error("{} is in use by another process{}", directory.display(), holder.as_ref().map(|pid| format!(" (PID {pid})")).unwrap_or_default())]
     Held {
-        /// The directory.
+        /// The directory that is locked.
         directory: PathBuf,
         /// The holder's process id, if it is known.
         holder: Option<u32>,
@@ -37,7 +37,7 @@ pub enum LockError {
     /// The directory or the lock file could not be opened or locked.
     #[error("could not lock {}: {source}", directory.display())]
     Io {
-        /// The directory.
+        /// The directory that could not be locked.
         directory: PathBuf,
         /// The operating system's error.
         source: io::Error,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Checks a name, see [`crate::Storage`].
+/// Checks that a file name follows the rules described at [`crate::Storage`].
 pub(crate) fn check_name(name: &str) -> io::Result<()> {
     let sound = |component: &str| {
         !component.is_empty()

@@ -29,7 +29,8 @@ const TEMP_PREFIX: &str = ".tmp-";
 pub struct PortableOptions {
     /// Whether log files bypass the page cache where they can.
     pub direct_log: bool,
-    /// Threads for writes and flushes of logs. Two let a write proceed while an earlier one is flushed.
+    /// The number of threads for writes and flushes of logs. With two, a write can proceed while an earlier one is
+    /// flushed.
     pub log_threads: usize,
     /// The number of threads for all I/O other than log writes and flushes.
     pub page_threads: usize,
@@ -91,7 +92,8 @@ impl PortableStorage {
         Ok((path, core, Arc::clone(&self.log_threads)))
     }
 
-    /// Like `open_log_core`, for a page file.
+    /// Opens a page file for a backend that performs the I/O itself. Returns the path, the file, and the thread pool
+    /// for blocking calls.
     pub(crate) async fn open_pages_core(
         &self,
         name: &str,

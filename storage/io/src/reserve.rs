@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{StatVfs, fstatvfs, statvfs};
 
-/// The size of the reserve. Capped at a sixteenth of a small file system.
+/// The amount of disk space that logs and page files normally leave free. Capped at a sixteenth of a small file system.
 const RESERVE_BYTES: u64 = 128 << 20;
 /// Free space is considered low below this, because a bulk load could then fill the disk within seconds.
 const LOW_BYTES: u64 = 1 << 30;
 
-/// The time until which files may grow into the reserve. Process-wide, because the shards share a directory.
+/// The time until which files may grow into the reserved disk space. Process-wide, because the shards share a
+/// directory.
 static UNLOCKED_UNTIL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// The reserve of free disk space on the file system that contains a directory.
@@ -26,7 +27,7 @@ impl DiskReserve {
         statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, LOW_BYTES))
     }
 
-    /// Whether part of the reserve is in use although the reserve is not unlocked.
+    /// Whether part of the reserved disk space is in use although its use has not been allowed.
     pub fn is_overdrawn(&self) -> bool {
         !is_unlocked()
             && statvfs(&self.0).is_ok_and(|space| has_less_free_than(&space, reserve_bytes(&space)))
@@ -38,19 +39,19 @@ impl DiskReserve {
         Some(space.f_bavail.saturating_mul(space.f_frsize))
     }
 
-    /// Allows files to grow into the reserve for the given time.
+    /// Allows files to grow into the reserved disk space for the given time.
     pub fn unlock_for(&self, time: Duration) {
         let mut until = UNLOCKED_UNTIL.lock().unwrap_or_else(PoisonError::into_inner);
         *until = (*until).max(Some(Instant::now() + time));
     }
 }
 
-/// The purpose of a file, which determines how much of the reserve it may use.
+/// The purpose of a file, which determines how much of the reserved disk space it may use.
 #[derive(Clone, Copy)]
 pub(crate) enum FileKind {
     Log,
-    /// A page file. It may use half of the reserve, because a log can shrink only after its records are in the page
-    /// files.
+    /// A page file. It may use half of the reserved disk space, because a log can shrink only after its records are in
+    /// the page files.
     Pages,
 }
 

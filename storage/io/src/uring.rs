@@ -28,7 +28,7 @@ use crate::watch::WatchedSocket;
 
 pub(crate) use file::UringFile;
 
-/// Entries of the submission queue. More operations than that take more system calls.
+/// The number of entries in the submission queue. More operations than that take more system calls.
 const ENTRIES: u32 = 256;
 /// The `user_data` of the request that polls the wake-up eventfd.
 const WAKE_FD_KEY: u64 = u64::MAX;
@@ -53,7 +53,7 @@ pub(crate) fn drive<F: Future>(future: F) -> io::Result<F::Output> {
     output
 }
 
-/// A thread's ring. Clones share it.
+/// A thread's io_uring. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Ring(Rc<RefCell<Queues>>);
 
@@ -80,7 +80,7 @@ enum Operation {
 
 enum Request {
     Socket(Rc<WatchedSocket>),
-    /// Submitted to the kernel. `waker` is `None` once the future has been dropped.
+    /// The operation has been submitted to the kernel. `waker` is `None` once the future has been dropped.
     Running {
         buffer: IoBuf,
         _file: Arc<FileCore>,
@@ -114,8 +114,8 @@ impl Ring {
         CURRENT.with_borrow(Clone::clone)
     }
 
-    /// Runs `poll` with this as the thread's current ring, so that files opened on a lent thread belong to it. `poll`
-    /// must not panic.
+    /// Runs `poll` with this as the thread's current ring. Used when a thread polls another thread's future, so that
+    /// the files that the future opens belong to its own ring. `poll` must not panic.
     pub(crate) fn with_current<T>(&self, poll: impl FnOnce() -> T) -> T {
         let outer = CURRENT.replace(Some(self.clone()));
         let polled = poll();
@@ -156,8 +156,8 @@ impl Ring {
     }
 }
 
-/// On a lent thread, yields so that the ring's own thread resumes the operation. Only that thread may use the ring's
-/// queues.
+/// If this thread is polling another thread's future, yields so that the thread that owns the ring resumes the
+/// operation. Only that thread may use the ring's queues.
 fn wait_for_own_thread(context: &mut Context<'_>) -> Poll<()> {
     if !inline_poll::is_lent() {
         return Poll::Ready(());

@@ -21,7 +21,7 @@ pub(crate) struct ReloadingAgent {
 
 struct State {
     agent: Agent,
-    /// The file contents from which the agent was built.
+    /// The contents of the certificate files from which the HTTP agent was built.
     contents: CertificateFileContents,
     checked_at: Instant,
 }
@@ -36,8 +36,8 @@ impl ReloadingAgent {
         Ok(Self { access: access.clone(), is_secure, state: Mutex::new(state) })
     }
 
-    /// Returns the agent, rebuilding it if the files have changed. If the files are inconsistent, as in the middle of a
-    /// renewal, the old agent is kept.
+    /// Returns the HTTP agent, rebuilding it if the certificate files have changed. If the files are inconsistent, as
+    /// in the middle of a renewal, the old agent is kept.
     pub(crate) fn current(&self) -> Agent {
         let mut state = self.state.lock();
         if state.checked_at.elapsed() >= CHECK_INTERVAL {

@@ -14,7 +14,7 @@ pub struct EtcdCredentials {
     pub cert: Option<PathBuf>,
     /// This client's private key.
     pub key: Option<PathBuf>,
-    /// `NAME:PASSWORD`.
+    /// The etcd user and password, as `NAME:PASSWORD`.
     pub user: Option<String>,
 }
 
@@ -30,7 +30,7 @@ pub enum SetupError {
     /// A certificate or key cannot be read.
     #[error("could not use \"{}\": {reason}", path.display())]
     File {
-        /// The file.
+        /// The path of the file that cannot be read.
         path: PathBuf,
         /// The reason why the file cannot be used.
         reason: String,
@@ -107,7 +107,7 @@ fn read<T>(
     parsed.map_err(|error| SetupError::File { path: path.into(), reason: error.to_string() })
 }
 
-/// Leaves the password out.
+/// Formats the credentials without the password.
 impl std::fmt::Debug for EtcdCredentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Access")

@@ -15,11 +15,11 @@ const DEFAULT_PORT: u16 = 2379;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(600);
 /// The request timeout when there is no other server to try.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a write on one of several servers.
+/// The timeout for a write when there is another server to try.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The key to which every compare-and-set also writes a random number, its *receipt*. If the response is lost, the
-/// receipt shows whether the write was applied.
+/// The key to which every compare-and-set also writes a random ID. If the response is lost, that ID shows whether the
+/// write was applied.
 const RECEIPT_KEY: &str = "receipt";
 /// The maximum number of later versions of a key that are searched for a write whose response was lost.
 const MAX_LATER_VERSIONS: usize = 64;
@@ -38,7 +38,7 @@ pub struct Etcd {
     current_server: AtomicUsize,
     agent: agent::ReloadingAgent,
     scheme: &'static str,
-    /// `NAME:PASSWORD`.
+    /// The etcd user and password, as `NAME:PASSWORD`.
     user: Mutex<Option<String>>,
     renewed_user: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The current login, or `None` before the first one. A login has no token while etcd's authentication is disabled.
@@ -231,9 +231,9 @@ impl Etcd {
         answer["kvs"].get(0).map(parse_entry).transpose()
     }
 
-    /// Called when a retried write gets a conflict. Returns the revision of the write's own earlier attempt if that was
-    /// applied, identified by its receipt. The value cannot identify it, because two processes may write the same
-    /// value.
+    /// Checks whether an earlier attempt of this write was applied, after a retry has got a conflict. Returns that
+    /// attempt's revision if so. The attempt is identified by the random ID in `receipt`. The value cannot identify it,
+    /// because two processes may write the same value.
     fn find_own_write(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
         let mut at = 0;
         for _ in 0..MAX_LATER_VERSIONS {

@@ -35,7 +35,7 @@ const THROTTLE_LIMIT: Duration = Duration::from_secs(20);
 /// The address and credentials for the Kubernetes API.
 #[derive(Clone, Debug)]
 pub struct ServiceAccount {
-    /// `HOST:PORT`.
+    /// The API server's address, as `HOST:PORT`.
     pub server: String,
     /// The directory that holds `ca.crt` and `token`. The kubelet renews both in place.
     pub folder: PathBuf,
@@ -106,7 +106,7 @@ impl Kubernetes {
         }
     }
 
-    /// Identifies the last write, to any key, that a read has seen. It sends no request.
+    /// Returns the random ID of the last write, to any key, that a read has seen. It sends no request.
     pub fn last_write_seen(&self) -> Option<u64> {
         self.decoded.lock().1.last_receipt()
     }
@@ -192,7 +192,7 @@ impl MetadataStore for Kubernetes {
         Ok(self.fetch()?.1.get(key).cloned())
     }
 
-    /// Unlike the trait's contract, this implementation accepts any keys in any order.
+    /// Reads several keys. Unlike the trait's contract, this implementation accepts any keys in any order.
     fn read_range(&self, keys: &[String]) -> Result<Vec<Option<RevisedValue>>, MetadataError> {
         let records = self.fetch()?.1;
         Ok(keys.iter().map(|key| records.get(key).cloned()).collect())

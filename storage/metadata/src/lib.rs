@@ -16,9 +16,9 @@ use redoubt_client::{MetadataError, MetadataStore, RevisedValue};
 
 /// A metadata store selected by URL.
 pub enum RemoteStore {
-    /// `etcd://` or `etcds://`.
+    /// A store in etcd, selected by an `etcd://` or `etcds://` URL.
     Etcd(Etcd),
-    /// `kubernetes://`.
+    /// A store in a Kubernetes Secret, selected by a `kubernetes://` URL.
     Kubernetes(Kubernetes),
 }
 

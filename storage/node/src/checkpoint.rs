@@ -22,9 +22,9 @@ const HEADER_BYTES: usize = 16;
 pub(crate) struct Checkpoint {
     /// The checkpoint's number, counted from one. Zero means that there is no checkpoint.
     pub(crate) number: u64,
-    /// The state of each node, indexed by node slot.
+    /// The state of each storage node, by its slot (index) in the shard.
     pub(crate) nodes: Vec<NodeState>,
-    /// The number of segment states written at the start of log generations since this checkpoint.
+    /// The number of segment states that have been written at the start of new log chunks since this checkpoint.
     pub(crate) states_rewritten: usize,
 }
 

@@ -40,8 +40,8 @@ pub trait BatchSource: Send + Sync {
     /// Returns the lowest read point that the writer or its readers may still use.
     fn read_floor(&self) -> Lsn;
 
-    /// Requests a position update once VDL and the read floor have reached `lsn`, even if no more records follow. The
-    /// shard cannot free space until it receives that. Called on the shard's thread.
+    /// Asks the writer to send its VDL and read floor once both have reached `lsn`, even if no more records follow. The
+    /// shard cannot free space until it receives them. Called on the shard's thread.
     fn request_positions(&self, lsn: Lsn);
 }
 
@@ -93,7 +93,7 @@ struct ShardClock {
     periodic_ticks: AtomicU64,
     /// The time of the last tick.
     now_ms: AtomicU64,
-    /// The time at which `CatchUp` next needs the write loop to run.
+    /// The time at which the catch-up state machine next needs the write loop to run.
     deadline_ms: AtomicU64,
     is_idle: AtomicBool,
 }
@@ -108,13 +108,13 @@ struct PublishedStatus {
 /// Statistics of a shard since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShardCounters {
-    /// Log writes, each with one flush.
+    /// The number of log writes, each with one flush.
     pub log_writes: u64,
-    /// Pages served.
+    /// The number of pages sent to readers.
     pub pages_served: u64,
-    /// Pages that were served in their stored form, for the reader to assemble.
+    /// The number of pages sent in their stored form (an image and log records), for the reader to assemble.
     pub pages_served_in_parts: u64,
-    /// Read responses sent.
+    /// The number of read responses sent.
     pub reads_served: u64,
     /// Bytes in read responses, after row filters and before compression.
     pub bytes_served: u64,
@@ -122,35 +122,36 @@ pub struct ShardCounters {
     pub records_applied: u64,
     /// Index entries read to find the records requested by peers and by recovery.
     pub records_listed: u64,
-    /// Page images written, counted once per page store.
+    /// The number of page images written, counted once per page store.
     pub images_written: u64,
-    /// Deltas written instead of images, counted once per page store.
+    /// The number of deltas (log records stored with a page instead of a new image) written, counted once per page
+    /// store.
     pub deltas_written: u64,
-    /// Pages of retired segments that were removed.
+    /// The number of pages removed because their segment left its protection group.
     pub pages_removed: u64,
-    /// Chunks of the log in use, the one being written included.
+    /// The number of log chunks in use, including the one being written.
     pub chunks_in_use: u64,
-    /// Log chunks freed for reuse.
+    /// The number of log chunks freed for reuse.
     pub chunks_recycled: u64,
-    /// Damaged blocks and images that were found.
+    /// The number of damaged log blocks and page images that were found.
     pub damage_found: u64,
-    /// Damaged blocks and images that were replaced from a peer.
+    /// The number of damaged log blocks and page images that were replaced from a peer.
     pub damage_repaired: u64,
-    /// Page stores that are currently lost and being rebuilt from other stores.
+    /// The number of page stores that are currently unreadable and being rebuilt from other stores.
     pub stores_lost: u64,
     /// How many times a page could not be materialised from any node's copies.
     pub damage_unrepairable: u64,
-    /// Bytes of records that writers sent.
+    /// The bytes of log records that writers sent.
     pub writer_record_bytes: u64,
-    /// Bytes of those records that the writer's compression saved.
+    /// The bytes that compression saved in the log records that writers sent.
     pub writer_saved_bytes: u64,
     /// Bytes of records received from peers during catch-up.
     pub peer_record_bytes: u64,
-    /// Page images received from peers instead of records.
+    /// The number of page images received from peers instead of log records.
     pub peer_images: u64,
-    /// Page images read by the scrub.
+    /// The number of page images read by the scrub, the periodic corruption check.
     pub images_scrubbed: u64,
-    /// Page jobs that this shard's thread ran for shards on other threads.
+    /// The number of page processing jobs that this shard's thread ran for shards on other threads.
     pub page_jobs_stolen: u64,
 }
 
@@ -259,7 +260,8 @@ impl ShardHandle {
         Self { work, ..Self::default() }
     }
 
-    /// Makes the shard measure its time slices with the clock. Otherwise it counts steps, as a simulation requires.
+    /// Makes the shard measure the time slices of its tasks with the clock. Otherwise it counts steps, as a simulation
+    /// requires.
     #[must_use]
     pub fn with_clock(self) -> Self {
         Self { slicing: Slicing::Time, ..self }
@@ -271,8 +273,8 @@ impl ShardHandle {
         Self { scheduler: Some(scheduler), ..self }
     }
 
-    /// Runs page jobs for all shards of the node. Each thread must run one such future while its shards are opening or
-    /// running.
+    /// Runs CPU work on pages, such as decompression, for all shards of the node. Each thread must run one such future
+    /// while its shards are opening or running.
     pub async fn serve_page_work(&self) -> Infallible {
         self.work.serve(|jobs| self.update_counters(|counters| counters.page_jobs_stolen += jobs)).await
     }
@@ -406,23 +408,25 @@ impl ShardHandle {
         waiter.into_iter().for_each(Waker::wake);
     }
 
-    /// Returns the highest read floor among the writers. A newer writer never reads below an older one's floor.
+    /// Returns the highest read floor among the writers. The highest is safe, because a newer writer never reads below
+    /// an older writer's read floor.
     pub(crate) fn read_floor(&self) -> Lsn {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().map(|cargo| cargo.read_floor()).max().unwrap_or(Lsn::ZERO)
     }
 
-    /// Requests a position update from every writer once VDL and the read floor have reached `lsn`.
+    /// Asks every writer to send its VDL and read floor once both have reached `lsn`.
     pub(crate) fn request_positions(&self, lsn: Lsn) {
         let cargo: Vec<Arc<dyn BatchSource>> =
             self.inbox().batch_sources.iter().map(|(_, cargo)| Arc::clone(cargo)).collect();
         cargo.iter().for_each(|cargo| cargo.request_positions(lsn));
     }
 
-    /// The periodic tick, which `tick` calls every second. It lets the shard retry work that failed for lack of space,
-    /// and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process: an engine
-    /// whose pages are all in memory sends no reads or writes, but must not be slowed down either.
+    /// Does the shard's once-a-second work; called by `tick`. It lets the shard retry work that failed for lack of
+    /// space, and updates idle detection. `other_cpu_time` is the CPU time used so far by the rest of the process. It
+    /// is needed because an engine whose pages are all in memory sends no reads or writes, yet background work must not
+    /// slow it down.
     pub fn periodic_tick(&self, other_cpu_time: Duration) {
         let counters = self.counters();
         let mut inbox = self.inbox();
@@ -456,8 +460,8 @@ impl ShardHandle {
     }
 
     /// Waits for state-changing messages and adds them to `changes`. Returns false once the shard is closed. Fetches at
-    /// most about `max_bytes` of records, and none if that is zero. A batch carries the current positions, so the
-    /// smaller it is, the sooner the positions that mark it durable arrive.
+    /// most about `max_bytes` of records, and none if that is zero. A batch becomes known as durable only through the
+    /// VDL in a later batch, so smaller batches let that happen sooner.
     pub(crate) fn poll_changes(
         &self,
         context: &Context<'_>,

@@ -52,7 +52,7 @@ impl<S: Storage> Inspector<S> {
     /// Opens the shard in a storage, reading as much of its log as is readable.
     ///
     /// # Errors
-    /// `Absent`, or when the storage fails.
+    /// `NotFound`, or when the storage fails.
     pub async fn open(storage: Rc<S>, cipher: Option<Cipher>) -> Result<Self, ShardError> {
         let identity = ShardIdentity::read(&*storage).await?.ok_or(ShardError::Absent)?;
         let shape = identity.log_config(&ShardOptions { cipher, ..ShardOptions::default() });
@@ -128,7 +128,7 @@ impl<S: Storage> Inspector<S> {
         Ok(text)
     }
 
-    /// Applies the records above a page's image, describing each record and the resulting page.
+    /// Applies the log records that are newer than a page's image, describing each record and the resulting page.
     async fn describe_replay(
         &self,
         text: &mut String,

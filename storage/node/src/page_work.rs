@@ -16,7 +16,8 @@ use futures_util::task::AtomicWaker;
 use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
 
-/// How many jobs a thread runs before yielding to its log. A smaller backlog is not worth waking another thread for.
+/// How many jobs a thread runs before it yields to its log writes. A smaller backlog is not worth waking another thread
+/// for.
 const JOBS_PER_YIELD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -32,14 +33,15 @@ pub struct PageWork {
 #[repr(align(128))]
 struct Queue {
     jobs: Mutex<VecDeque<Job>>,
-    /// How many times this queue's thread has woken another, used to choose the next one round-robin.
+    /// How many times this queue's thread has woken another thread for help. Used to choose the next helper
+    /// round-robin.
     help_requests: AtomicUsize,
     is_notified: AtomicBool,
     waker: AtomicWaker,
 }
 
 impl PageWork {
-    /// Runs each job immediately on the caller's thread.
+    /// A handle without queues, which runs each job immediately on the caller's thread.
     pub const INLINE: &'static Self = &Self { queues: None, thread: 0 };
 
     /// Creates a handle for each of `count` threads. Each thread must run [`crate::ShardHandle::serve_page_work`]

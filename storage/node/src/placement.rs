@@ -15,7 +15,7 @@ pub const MAX_SHARDS: usize = 64;
 /// Maps each protection group to one of a node's shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// Protection groups are assigned round-robin to this many shards.
+    /// The number of shards to which protection groups are assigned round-robin.
     shard_count: usize,
     /// The exceptions: protection groups that were assigned when the shard count was different.
     exceptions: BTreeMap<PgId, usize>,
@@ -42,8 +42,8 @@ impl Placement {
         self.exceptions.get(&pg).copied().unwrap_or(pg.get() as usize % self.shard_count)
     }
 
-    /// Parses the output of `DisplayFactory`. Returns `None` if the text is malformed or needs more than `shards`
-    /// shards.
+    /// Parses the output of this type's `Display` implementation. Returns `None` if the text is malformed or needs more
+    /// than `shards` shards.
     pub fn parse(text: &str, shards: usize) -> Option<Self> {
         let mut words = text.split(',');
         let shard_count = words.next()?.parse().ok().filter(|spread| (1..=shards).contains(spread))?;

@@ -69,7 +69,7 @@ pub use salvage::{Salvage, SalvageError, SalvagedShard};
 pub struct ShardOptions {
     /// The maximum size of the shard's log.
     pub log_bytes: u64,
-    /// Bytes of a chunk of the log; fixed when the shard is made.
+    /// The size of a log chunk; fixed when the shard is created.
     pub chunk_bytes: usize,
     /// How many chunks may fill up before the oldest is coalesced into page images, while records are arriving. When
     /// the shard has been idle for a while, all chunks but one are coalesced.
@@ -81,12 +81,14 @@ pub struct ShardOptions {
     pub cached_blocks: usize,
     /// The size of the cache of recently appended records.
     pub tail_cache_bytes: usize,
-    /// Coalescing may use this much memory, or `tail_cache_bytes` if that is more, to read scattered records in one
-    /// pass.
+    /// The memory that coalescing may use to read scattered log records in one pass. If `tail_cache_bytes` is larger,
+    /// that amount is used.
     pub prefetch_bytes: usize,
-    /// How many nodes of its page index, of 3 KiB for 64 pages, each storage node keeps in memory.
+    /// How many nodes of the page store's index each storage node keeps in memory. An index node takes 3 KiB and covers
+    /// 64 pages.
     pub cached_index_nodes: usize,
-    /// The number of periodic ticks within which the scrub verifies every page image. Zero disables the scrub.
+    /// The number of periodic ticks (seconds) within which the scrub reads and verifies every page image. Zero disables
+    /// the scrub.
     pub scrub_period_ticks: u64,
     /// The cipher for the log and page stores, if they are encrypted. Fixed when the shard is created.
     pub cipher: Option<Cipher>,
@@ -119,8 +121,8 @@ impl ShardOptions {
     }
 }
 
-/// The number of chunks that records must leave free, for what a restart and its recovery have to write before any
-/// space can be freed.
+/// The number of log chunks that writers' records may not use. They are kept free because a restart and its recovery
+/// have to write to the log before any space can be freed.
 const RESERVED_CHUNKS: usize = 2;
 
 /// The sender and destination address for messages between nodes of the same shard.
@@ -129,15 +131,16 @@ const LOCAL_PEERS: Origin = Origin::new(u64::MAX);
 /// One storage node of a shard.
 struct Node<S: Storage> {
     id: NodeId,
-    /// The slot of the first node that uses the same page store. That node updates the store for all that share it.
+    /// The slot (index in the shard) of the first node that uses the same page store. That node updates the store for
+    /// all that share it.
     store_owner: usize,
     store: Rc<RefCell<Rc<PageStore<S::Pages>>>>,
     segments: RefCell<BTreeMap<SegmentId, SegmentCore>>,
     /// This node's segment for each protection group.
     by_group: RefCell<BTreeMap<PgId, SegmentId>>,
-    /// The histories that have already been written in the current log generation.
+    /// The truncation histories, by volume epoch, that have already been written in the current log chunk.
     logged_histories: RefCell<BTreeMap<VolumeEpoch, Arc<TruncationHistory>>>,
-    /// Whether the page store was lost and everything must be fetched from peers.
+    /// Whether the page store is damaged beyond use, so that all its pages must be fetched from peers.
     needs_rebuild: Rc<Cell<bool>>,
     /// Whether the page store's free space has been determined, which is required before changing it.
     is_free_space_known: Rc<Cell<bool>>,
@@ -155,13 +158,13 @@ pub struct Shard<S: Storage> {
     storage: Rc<S>,
     log: Log<S>,
     nodes: Vec<Node<S>>,
-    /// A lookup hint: for the low byte of a segment ID, the node slot on which such a segment was last found.
+    /// A lookup hint: for the low byte of a segment ID, the index of the node on which such a segment was last found.
     slot_hints: [Cell<u8>; 256],
     options: ShardOptions,
     identity: RefCell<ShardIdentity>,
     checkpoint: RefCell<crate::checkpoint::Checkpoint>,
     is_running: Cell<bool>,
-    /// Whether the page stores' indexes have been walked since startup, and any lost stores handled.
+    /// Whether the page stores' indexes have been checked since startup, and any unusable stores handled.
     are_stores_checked: Cell<bool>,
     handle: ShardHandle,
     outbound: Box<dyn Outbound>,
@@ -175,15 +178,17 @@ pub struct Shard<S: Storage> {
     damage: RefCell<repair::Damage>,
     peer_repairs: RefCell<peer_repair::PeerRepairs>,
     healthy_peers: RefCell<reset::HealthyPeers>,
-    /// Set when the page store is lost and every protection group has a write quorum without this shard.
+    /// Signals that the shard can be reset to empty: its page store is unusable, and every protection group has a write
+    /// quorum without this shard.
     reset_signal: Signal,
     reclaim: reclaim::ReclaimState,
     scrub: Cell<scrub::Scrub>,
-    /// Tracks the pages that have many records above their images.
+    /// Tracks the pages that have many log records newer than their stored images.
     hot_pages: RefCell<hot_pages::HotPages>,
-    /// Set when there are reads to serve.
+    /// Wakes the read loop when there are reads to serve.
     reads_waiting: Signal,
-    /// Wakes the background loop: a chunk has filled up, positions have advanced, space is low, or damage was found.
+    /// Wakes the background loop: a chunk has filled up, the VDL or read floor has advanced, space is low, or damage
+    /// was found.
     background_signal: Signal,
     /// Whether the background loop still had work to do at the end of its last time slice.
     has_background_yielded: Cell<bool>,
@@ -191,7 +196,7 @@ pub struct Shard<S: Storage> {
     write_signal: Signal,
     /// Whether the write loop is waiting for log space.
     is_waiting_for_space: Cell<bool>,
-    /// This generation and later ones may hold the start of a batch whose end has not been written yet.
+    /// The generation of the oldest log chunk that may hold the start of a batch whose end has not been written yet.
     partial_batch_from: Cell<Option<LogGeneration>>,
     /// Whether the last attempt to coalesce a chunk ran out of space in a page store.
     is_store_full: Cell<bool>,
@@ -203,22 +208,22 @@ pub struct Shard<S: Storage> {
     fill_report: Cell<pressure::FillReport>,
     /// The periodic tick at which free disk space was last checked.
     disk_checked_at: Cell<Option<u64>>,
-    /// Whether records waiting for a gap to be filled were dropped for lack of space. While set, no more such records
-    /// are accepted.
+    /// Whether the shard rejects records that arrive after a gap in their segment's log. Set when such records had to
+    /// be dropped for lack of space.
     is_rejecting_out_of_order: Cell<bool>,
     /// Set once the page stores' latest commits have been recorded in the log.
     store_commit_logged: Signal,
-    /// Whether the background loop is waiting for positions to be persisted, or for a segment to receive missing
-    /// records.
+    /// Whether the background loop is waiting for a newer VDL or read floor to be persisted, or for a segment to
+    /// receive missing records.
     awaits_progress: Cell<bool>,
-    /// Whether a tail segment may have become worth trimming since the last check.
+    /// Whether a tail (log-only) segment may have accumulated enough old records to drop since the last check.
     is_trim_due: Cell<bool>,
-    /// Whether no segment is waiting to be marked clean again after damage.
+    /// Whether every segment that was damaged has been repaired and marked as clean again.
     are_all_segments_clean: Cell<bool>,
     /// The periodic tick after which idle coalescing last ran, and how many more images it may write before the next
     /// tick.
     idle_coalesce_budget: Cell<(u64, usize)>,
-    /// The LSN of the bulk load record for which a position update was last requested from the writer.
+    /// The LSN of the last bulk load record for which the writer was asked to send its VDL and read floor.
     bulk_load_requested_lsn: Cell<Lsn>,
     closed: Cell<bool>,
     #[cfg(feature = "injected-bugs")]
@@ -290,13 +295,13 @@ impl<S: Storage> Shard<S> {
         self.handle.update_counters(change);
     }
 
-    /// Returns the slot of the node that holds a segment.
+    /// Returns the slot (index in the shard) of the node that holds a segment.
     fn slot_of_segment(&self, segment: SegmentId) -> Option<usize> {
         self.nodes.iter().position(|node| node.segments.borrow().contains_key(&segment))
     }
 
-    /// Returns the slot of a segment's node, and the segment's state machine. No node's `segments` may be borrowed when
-    /// this is called.
+    /// Returns the slot (index in the shard) of a segment's node, and the segment's state machine. No node's `segments`
+    /// may be borrowed when this is called.
     #[inline]
     fn segment_mut(&self, segment: SegmentId) -> Option<(usize, RefMut<'_, SegmentCore>)> {
         let on_node = |slot: usize| {
@@ -308,7 +313,7 @@ impl<S: Storage> Shard<S> {
             .or_else(|| on_node(self.slot_of_segment(segment).inspect(|slot| hint.set(*slot as u8))?))
     }
 
-    /// Starts a new log generation, which begins with every node's state.
+    /// Starts a new log chunk, which begins with every node's state.
     async fn begin_generation(&self) -> Result<(), ShardError> {
         let mut states = self.encode_node_states().await?;
         self.carry_histories(&mut states);

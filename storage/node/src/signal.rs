@@ -25,7 +25,7 @@ impl Signal {
         poll_fn(|context| self.poll_wait(context)).await;
     }
 
-    /// One poll of [`Signal::wait`].
+    /// Polls for the signal once, like [`Signal::wait`], and clears it if it is set.
     #[inline]
     pub fn poll_wait(&self, context: &Context<'_>) -> Poll<()> {
         if self.is_set.take() {

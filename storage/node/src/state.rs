@@ -1,9 +1,9 @@
-//! A node's persistent state apart from records: its segments' control state and positions, stored as items in log
+//! A node's persistent state apart from records: its segments' control state and LSN positions, stored as items in log
 //! blocks.
 //!
-//! Every log generation starts with all state that is not in the checkpoint, so startup needs to read only the newest
-//! generation. An item that changes later in the generation is rewritten in full. There is one history per volume
-//! epoch, so it is stored once per node and generation, and segments refer to it by its epoch.
+//! Every log chunk starts with all state that is not in the checkpoint, so startup needs to read only the newest chunk.
+//! An item that changes later in the chunk is rewritten in full. There is one truncation history per volume epoch, so
+//! it is stored once per node and chunk, and segments refer to it by its epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,9 +39,9 @@ pub struct NodeState {
     /// The node's segments.
     pub segments: BTreeMap<SegmentId, SegmentState>,
     /// The ID of the node's page store, and the sequence number of its last commit known to be durable. A store found
-    /// at an older commit is treated as lost.
+    /// at an older commit is treated as unusable.
     pub store: (u64, u64),
-    /// The number of the checkpoint that holds the remaining segments, or zero.
+    /// The number of the checkpoint that holds the states of the segments that are not in `segments`, or zero.
     pub checkpoint: u64,
     pub(crate) histories: BTreeMap<VolumeEpoch, Arc<TruncationHistory>>,
 }
@@ -51,10 +51,11 @@ pub struct NodeState {
 #[error("the state of a node cannot be read: {0}")]
 pub struct StateError(&'static str);
 
-/// The only state error that a lost or torn block can cause.
+/// The error for a segment item whose truncation history is missing. It is the only state error that a lost or torn
+/// block can cause.
 pub const MISSING_HISTORY: StateError = StateError("a segment's history is missing");
 
-/// Appends the item of a history.
+/// Appends a state item that holds a truncation history.
 pub fn put_history(out: &mut Vec<u8>, history: &TruncationHistory) {
     let mut item = Vec::with_capacity(8 + history.ranges().len() * 24);
     item.extend_from_slice(&history.epoch().get().to_le_bytes());
@@ -66,7 +67,8 @@ pub fn put_history(out: &mut Vec<u8>, history: &TruncationHistory) {
     put_item(out, HISTORY_TAG, &item);
 }
 
-/// Appends a segment item. The segment's history must be written before it in the same generation.
+/// Appends a state item that holds a segment's state. The segment's truncation history must be written before it in the
+/// same log chunk.
 pub fn put_segment(out: &mut Vec<u8>, control: &ControlState, point: &RestorePoint) {
     let epoch = control.history.epoch();
     let mut item = Vec::with_capacity(512);
@@ -98,8 +100,8 @@ fn put_item(out: &mut Vec<u8>, tag: u8, item: &[u8]) {
     out.extend_from_slice(item);
 }
 
-/// Encodes a node's state in parts of moderate size. A segment without a restore point is in the checkpoint, so only
-/// its history is encoded.
+/// Encodes a node's state in parts of moderate size. A segment that is given without LSN positions is in the
+/// checkpoint, so only its truncation history is encoded.
 pub fn encode_state<'a>(
     store: (u64, u64),
     checkpoint: u64,

@@ -14,7 +14,7 @@ use crate::signal::yield_now;
 /// The length of a time slice. The event loop checks for completed I/O after every second poll, so a flush is noticed
 /// within two slices.
 const SLICE: Duration = Duration::from_micros(250);
-/// The length of a slice when steps are counted instead of time.
+/// The length of a time slice in steps, used when steps are counted instead of time.
 const STEPS_PER_SLICE: u32 = 64;
 /// The number of elements sorted or merged between two yield points.
 const SORT_STEP: usize = 2048;
@@ -26,13 +26,13 @@ thread_local! {
     static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// How slices are measured.
+/// How the time slices of a shard's tasks are measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Slicing {
-    /// By counting steps, which is deterministic.
+    /// Slices are measured by counting steps, which is deterministic.
     #[default]
     Steps,
-    /// By the clock.
+    /// Slices are measured by the clock.
     Time,
 }
 
@@ -62,7 +62,8 @@ impl Slicing {
     }
 }
 
-/// Yields if the slice is used up. It yields only once, so that one read cannot starve another by using up every slice.
+/// Yields if the current time slice is used up. It yields only once, rather than until there is time left, so that one
+/// read cannot starve another by using up every slice.
 pub(crate) async fn yield_if_due() {
     if !take_step() {
         yield_now().await;
@@ -142,7 +143,7 @@ fn merge_step<'a, T: Copy, K: Ord>(
     }
 }
 
-/// Uses one step of the slice. Returns false if the slice is used up.
+/// Counts one step against the current time slice. Returns false if the slice is used up.
 fn take_step() -> bool {
     match REMAINING.get() {
         SliceBudget::Unlimited => {}

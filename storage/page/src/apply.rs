@@ -129,8 +129,9 @@ pub fn apply(page: &mut Page, record: &RecordRef<'_>) -> Result<ApplyOutcome, Ap
     Ok(ApplyOutcome::Done)
 }
 
-/// Whether the remaining operations are patches that already fit, and `first` preserves every item's slot and length.
-/// This is true of commits and most updates.
+/// Whether only the first operation of a record can fail, so that no backup copy of the page is needed. That is the
+/// case if `first` preserves every item's slot and length, and the other operations are patches that already fit, as in
+/// commits and most updates.
 fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
     let Ok(space) = SpaceInfo::load(page) else { return false };
     matches!(first, Op::PatchBytes { .. } | Op::CopyItem { .. } | Op::InsertItem { shift: false, .. })
@@ -142,8 +143,8 @@ fn only_first_can_fail(page: &Page, first: &Op<'_>, mut rest: Ops<'_>) -> bool {
         })
 }
 
-/// Applies several operations atomically, by restoring a copy of the page on failure. A half-applied page would pass
-/// every later check.
+/// Applies several operations atomically, by restoring a copy of the page on failure. Otherwise a half-applied page
+/// would remain, and no later check would detect it.
 #[inline(never)]
 fn apply_or_restore(page: &mut Page, mut ops: Ops<'_>) -> Result<(), ApplyError> {
     let before: [u8; PAGE_BYTES] = *page.bytes();
@@ -161,7 +162,7 @@ pub fn finish(page: &mut Page, lsn: Lsn) {
     page.put_u32(CHECKSUM_OFFSET, 0);
 }
 
-/// Applies one operation without changing the page's LSN. Call [`finish`] to set it.
+/// Applies one operation without changing the page's LSN. Call [`finish_record`] to set it.
 ///
 /// # Errors
 /// Returns an [`ApplyError`] and leaves the page unchanged.

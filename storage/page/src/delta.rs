@@ -8,7 +8,8 @@ use core::ops::Range;
 use crate::page::MAX_ITEM_BYTES;
 use crate::varint::{Reader, put_varint};
 
-/// The shortest match that is encoded. A shorter one would save less than its step costs.
+/// The minimum length of a match with the source item that a delta refers to. A shorter match would save fewer bytes
+/// than the reference takes.
 const MIN_MATCH_BYTES: usize = 8;
 
 /// Appends a delta that turns `source` into `item`. It only finds matches at the same offset from the start or from the
@@ -44,8 +45,9 @@ pub fn encode_delta(source: &[u8], item: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Calls `visit` for each step of a delta and returns the resulting item's length. Returns `None` if the delta is
-/// malformed, refers to bytes outside the source, or produces too long an item.
+/// Calls `visit` for each step of a delta (some literal bytes, then a range of the source item), and returns the
+/// resulting item's length. Returns `None` if the delta is malformed, refers to bytes outside the source, or produces
+/// too long an item.
 #[inline]
 pub(crate) fn visit_steps(
     source_bytes: usize,

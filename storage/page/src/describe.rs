@@ -8,7 +8,7 @@ use crate::op::{Op, PatchTarget};
 use crate::page::Page;
 use crate::record::RecordRef;
 
-/// How many bytes of an item are shown.
+/// The number of leading bytes of an item that a description shows.
 const SHOWN_BYTES: usize = 16;
 
 /// Describes a record, with one line for its header and one for each operation.

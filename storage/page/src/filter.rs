@@ -16,17 +16,17 @@ mod compare;
 pub use aggregate::{FieldRole, FieldTotal, Group, MAX_TOTALS, PageAggregation};
 pub use compare::Comparison;
 
-/// The maximum number of tests in a program.
+/// The maximum number of tests in a row filter program.
 pub const MAX_TESTS: usize = 128;
 /// The maximum length of a test's operand.
 pub const MAX_OPERAND_BYTES: usize = 255;
-/// In [`RowLayout::lengths`], marks a tag that is followed by a varint with the value's length.
+/// The entry in [`RowLayout::value_lengths`] for a tag that is followed by a varint with the value's length.
 pub const LENGTH_PREFIXED: u8 = 0xfe;
-/// In [`RowLayout::lengths`], marks a tag that no field uses.
+/// The entry in [`RowLayout::value_lengths`] for a tag that no field uses.
 pub const UNUSED_TAG: u8 = 0xff;
-/// The jump target that keeps the row.
+/// The jump target that ends a filter program and keeps the row.
 pub const KEEP: u8 = 0xfe;
-/// The jump target that drops the row.
+/// The jump target that ends a filter program and drops the row.
 pub const DROP: u8 = 0xff;
 /// The outcome bit for a field that is less than the operand.
 pub const LESS: u8 = 1;
@@ -40,7 +40,7 @@ pub const NULL: u8 = 8;
 /// Describes how rows are encoded: a header, then fields up to the end of the row, each beginning with a tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowLayout {
-    /// The kind of page that contains such rows. Pages of other kinds are not filtered.
+    /// The kind of page that contains rows with this layout. Pages of other kinds are not filtered.
     pub kind: PageKind,
     /// The length of a row's header. Shorter items are not rows.
     pub header_bytes: u8,
@@ -53,7 +53,7 @@ pub struct RowLayout {
 pub struct FieldTest {
     /// The zero-based number of the field to test.
     pub field: u16,
-    /// The tags of values that can be compared.
+    /// The range of field tags (type bytes) whose values can be compared with the operand.
     pub tags: RangeInclusive<u8>,
     /// How the field and the operand are compared.
     pub comparison: Comparison,
@@ -61,9 +61,9 @@ pub struct FieldTest {
     pub operand: Vec<u8>,
     /// A bit mask of the outcomes that pass the test.
     pub passing: u8,
-    /// The jump target if the test passes: the index of a later test, [`KEEP`] or [`DROP`].
+    /// The jump target if the test passes: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
     pub on_pass: u8,
-    /// The jump target if the test fails, in the same form as `on_pass`.
+    /// The jump target if the test fails: the index of a later test, [`KEEP_ROW`] or [`DROP_ROW`].
     pub on_fail: u8,
 }
 

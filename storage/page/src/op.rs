@@ -11,9 +11,9 @@ use crate::varint::{DecodeError, Reader, put_varint};
 /// The part of a page that an [`Op::PatchBytes`] writes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchTarget {
-    /// The item in this slot.
+    /// The patch writes to the item in this slot.
     Slot(u16),
-    /// The special area.
+    /// The patch writes to the page's special area.
     Special,
 }
 
@@ -29,8 +29,8 @@ pub enum Op<'a> {
     },
     /// Adds an item.
     InsertItem {
-        /// The item's slot. With `shift`, it is at most the slot count. Otherwise it is an unused slot or the slot
-        /// count.
+        /// The slot for the new item. With `shifts_slots`, it is at most the slot count. Otherwise it is an unused slot
+        /// or the slot count.
         slot: u16,
         /// The item, which may be empty.
         bytes: &'a [u8],
@@ -95,7 +95,8 @@ const TAG_COMPACT: u8 = 7;
 const TAG_FULL_IMAGE: u8 = 8;
 const TAG_DISCARD: u8 = 9;
 const TAG_COPY: u8 = 10;
-/// A flag in a tag. It means `shift` for an insertion or deletion, and the special area for a patch.
+/// A flag bit in an operation's tag. For an insertion or deletion it means that slots are shifted, and for a patch that
+/// the target is the special area.
 const TAG_VARIANT: u8 = 0x10;
 
 impl<'a> Op<'a> {
@@ -288,7 +289,7 @@ impl<'a> Ops<'a> {
         Ok(Self::trusted(bytes))
     }
 
-    /// Creates an iterator over bytes that [`Ops::checked`] has accepted before.
+    /// Creates an iterator over bytes that [`Ops::from_untrusted`] has accepted before.
     #[inline]
     pub(crate) const fn trusted(bytes: &'a [u8]) -> Self {
         Self { reader: Reader::new(bytes) }

@@ -83,8 +83,8 @@ impl Page {
         page
     }
 
-    /// Creates a page that was discarded at `lsn`. Unlike an absent page it is initialised, and its next record follows
-    /// that LSN.
+    /// Creates the empty page that results from a discard at `lsn`. Unlike a page that was never written, it is
+    /// initialised, and its next record follows that LSN.
     pub fn blank(page_id: PageId, lsn: Lsn) -> Self {
         let mut page = Self::absent(page_id);
         crate::apply_op(&mut page, &crate::Op::Discard).expect("any page can be discarded");

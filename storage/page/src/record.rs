@@ -32,7 +32,7 @@ pub const MAX_MTR_BYTES: usize = 1024 * 1024;
 pub struct RecordFlags(u8);
 
 impl RecordFlags {
-    /// No flag.
+    /// The empty set of flags.
     pub const NONE: Self = Self(0);
     /// Marks the last record of a mini-transaction. The volume is consistent at its LSN.
     pub const CPL: Self = Self(1);
@@ -160,8 +160,8 @@ impl<'a> RecordRef<'a> {
         Ops::trusted(self.ops)
     }
 
-    /// Whether the record applies to any older version of its page. This is true of a discard, and of a clone's first
-    /// record for an inherited page.
+    /// Whether the record can be applied to any older version of its page. This is true of a discard, and of the full
+    /// image with which a clone first changes a page of its source volume.
     #[inline]
     pub fn is_self_contained(&self) -> bool {
         self.header.prev_page_lsn == Lsn::ZERO
@@ -213,7 +213,7 @@ pub struct RecordSummary {
     pub header: RecordHeader,
     /// The record's encoded length.
     pub len_bytes: usize,
-    /// Same as [`RecordRef::is_discard`].
+    /// Whether the record does nothing but discard its page.
     pub is_discard: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) const fn varint_len(value: u64) -> usize {
     (bits * 9 + 64) / 64
 }
 
-/// Appends `value`.
+/// Appends `value` to `out` as a varint.
 #[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, value: u64) {
     write_varint(value, |byte| out.push(byte));

@@ -4,8 +4,8 @@
 /// The maximum retry interval.
 const MAX_TICKS: u32 = 64;
 
-/// The retry timer for a series of requests, of which one is outstanding at a time. The interval grows with each retry.
-/// The next request starts with twice the time that the last one took.
+/// The retry timer for a series of requests, of which one is outstanding at a time. The retry interval grows with each
+/// retry. For the next request it starts at twice the previous request's response time.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     interval_ticks: u32,
@@ -40,7 +40,8 @@ impl Backoff {
         core::mem::replace(self, Self { interval_ticks, ..Self::default() }).outstanding_ticks
     }
 
-    /// Caps the interval. Used for a request for which no response does not indicate a slow link.
+    /// Caps the retry interval at `ticks`. Used for requests that may legitimately get no response, so that silence
+    /// does not indicate a slow link.
     pub fn limit(&mut self, ticks: u32) {
         self.interval_ticks = self.interval_ticks.min(ticks);
     }

@@ -15,7 +15,8 @@ pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// The initial capacity of a summary's CPL list, enough for the mini-transactions of a short transaction.
 const INITIAL_CPL_CAPACITY: usize = 16;
-/// Extra capacity, so that a batch can be this much longer than the previous one without a reallocation.
+/// The extra capacity of a batch buffer, so that a batch can be this much longer than the previous one without a
+/// reallocation.
 const SPARE_BYTES: usize = 256;
 
 /// A run of records of one protection group with consecutive LSNs, each directly following the previous one in the
@@ -205,13 +206,14 @@ impl RecordBatch {
         &self.0.bytes
     }
 
-    /// Attaches the compressed blocks that the batch was unpacked from, which a log can store unchanged.
+    /// Attaches the compressed blocks that the batch was decompressed from, so that a node's log can store them
+    /// unchanged.
     pub fn with_packed(mut self, blocks: SharedBytes) -> RecordBatch {
         Arc::make_mut(&mut self.0).packed = Some(blocks);
         self
     }
 
-    /// The compressed blocks attached by [`RecordBatch::with_packed`], if any.
+    /// The batch in compressed form, if it was attached with [`RecordBatch::with_compressed_blocks`].
     #[inline]
     pub fn packed(&self) -> Option<&SharedBytes> {
         self.0.packed.as_ref()

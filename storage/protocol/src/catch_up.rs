@@ -26,14 +26,14 @@ pub use receiver::ImageProgress;
 
 /// The gossip interval. Every other interval is a multiple of it, so a driver's clock needs no finer resolution.
 pub const CATCH_UP_TICK_MS: u64 = 200;
-/// The retry interval for a receiver's page requests, and for a lagging segment's requests to segments in the same
-/// shard.
+/// The retry interval for a segment's requests for page images, and for its requests for missing records to segments in
+/// the same shard.
 const RETRY_MS: u64 = 2_000;
 
 /// How a message reaches another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// The node is a neighbour, which means that it is in the same shard.
+    /// The node is in the same shard, so the message needs no network.
     Local(Origin),
     /// The node is reached over this network connection.
     Remote(Origin),
@@ -44,7 +44,7 @@ pub trait LocalSegments {
     /// Visits each of the shard's segments of a group, in node order.
     fn visit_group(&self, pg: PgId, visit: &mut dyn FnMut(&mut SegmentCore));
 
-    /// At most `count` of the shard's groups, beginning at `first` and wrapping around.
+    /// Returns at most `count` of the shard's protection groups, beginning at `first` and wrapping around.
     fn groups_from(&self, first: PgId, count: usize) -> Vec<PgId>;
 
     /// The route to the shard of `node` that stores a group, if there currently is one.
@@ -64,24 +64,25 @@ pub enum CatchUpEvent {
     PagesReceived(PgId),
     /// The background worker has finished a pass, during which some segments of the shard may have overtaken others.
     BackgroundPassDone,
-    /// The pages of the segment's oldest `StageImages` are staged.
+    /// The pages of the segment's oldest `StageImages` request have been written to the staging area.
     PagesStaged(Address),
-    /// The segment's `CommitImages` is durable.
+    /// The segment's received pages have been committed durably, as requested by `CommitImages`.
     PagesCommitted(Address, ControlToken),
-    /// The segment's pages were damaged, or could not be staged or committed.
+    /// The pages that the segment received were damaged, or could not be staged or committed.
     StagingFailed(Address),
-    /// A segment has accepted a request for pages, and output `ServeImages`.
+    /// A segment has accepted a peer's request for page images, and has output `ServeImages`.
     PagesRequested {
-        /// The requester.
+        /// The driver's handle for the peer that requested the pages.
         to: Origin,
         /// The response to send, without its pages.
         request: Images,
     },
-    /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now reads the next message ahead.
+    /// The pages of [`CatchUpAction::ServePages`] have been sent. The driver now prefetches the pages for the next
+    /// message.
     PagesSent(TransferId),
     /// [`CatchUpAction::ServePages`] has finished, whether or not anything was sent.
     ServingEnded(TransferId),
-    /// Records are waiting for log space that a pin may be occupying.
+    /// Records are waiting for log space, which an outgoing page transfer may be preventing from being freed.
     OutOfSpace,
 }
 
@@ -90,11 +91,12 @@ pub enum CatchUpEvent {
 pub enum CatchUpAction {
     /// Send a message.
     Send(Origin, Message),
-    /// Pass this request to a segment of the same shard.
+    /// Pass this request for missing records to a segment of the same shard.
     RequestFromNeighbour(GapRequest),
-    /// Read the requested pages and send them, then read the next message ahead. Report `PagesSent` and `ServingEnded`.
+    /// Read the requested pages and send them, then prefetch the pages for the next message. Report `PagesSent` and
+    /// `ServingEnded`.
     ServePages {
-        /// The requester.
+        /// The driver's handle for the peer that requested the pages.
         to: Origin,
         /// The response to send, without its pages.
         request: Images,
@@ -103,12 +105,14 @@ pub enum CatchUpAction {
     DropReadAhead(TransferId),
     /// Poll this segment and process its outputs.
     PollSegment(SegmentId),
-    /// A tail segment of this group is stuck: trim its records if that is allowed by now.
+    /// Try to trim (drop) the records of this group's tail segment, which cannot continue until it does. Trimming may
+    /// not be allowed yet.
     TryTrimming(PgId),
     /// The gossip round with this number has begun. The driver sends its other periodic requests to peers along with
     /// it.
     GossipRound(u64),
-    /// Wake the background worker, because a pin has advanced, a gap has shrunk, or staged pages are no longer needed.
+    /// Wake the background worker. It may have new work, because a transfer has released old page versions, a gap has
+    /// shrunk, or staged pages are no longer needed.
     WakeBackground,
 }
 
@@ -121,7 +125,7 @@ pub struct CatchUp {
     has_neighbours: bool,
     /// The groups whose segments in this shard may have different records.
     unsynced_groups: BTreeSet<PgId>,
-    /// When the segments of those groups are next compared.
+    /// When the segments of the unsynced groups are next compared with each other.
     compare_at_ms: Option<u64>,
     /// The groups in which a segment may be receiving pages, each with the time of its next retry.
     retry_at_ms: BTreeMap<PgId, u64>,
@@ -200,8 +204,8 @@ impl CatchUp {
         timers.into_iter().flatten().chain(self.retry_at_ms.values().copied()).min()
     }
 
-    /// The lowest LSN as of which a group's pages are being sent to a peer. Durable page images must not advance beyond
-    /// it.
+    /// The lowest LSN as of which a group's pages are being sent to a peer, if any. Durable page images must not
+    /// advance beyond it.
     pub fn pin(&self, pg: PgId) -> Option<Lsn> {
         self.donor.pin(pg)
     }
@@ -240,7 +244,8 @@ impl CatchUp {
         self.donor.expire(now_ms, actions);
     }
 
-    /// Resends the outstanding requests of transfers whose timers have expired, and abandons unresponsive donors.
+    /// Resends the outstanding requests of page transfers whose timers have expired, and abandons donor segments that
+    /// do not respond.
     fn retry_transfers(&mut self, now_ms: u64, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
         let reports_end = !self.bugs.has(InjectedBug::EmbeddedTransferNotRestarted);
         self.retry_at_ms.retain(|pg, at_ms| {
@@ -276,7 +281,8 @@ impl CatchUp {
         });
     }
 
-    /// Makes each segment that is behind a neighbour request records from the most advanced one.
+    /// Compares each group's segments within this shard, and makes those that are behind request records from the most
+    /// advanced one.
     fn compare_neighbours(
         &mut self,
         now_ms: u64,
@@ -325,7 +331,7 @@ fn route_to(core: &SegmentCore, peer: Address, local: &dyn LocalSegments) -> Opt
     local.route(core.control().membership.member(peer.segment)?.node, peer.pg)
 }
 
-/// Sends a page request to a donor. An unreachable donor is abandoned at once.
+/// Sends a page request to a donor (the segment that supplies the pages). An unreachable donor is abandoned at once.
 fn request_pages(
     core: &mut SegmentCore,
     request: ImageRequest,
@@ -340,8 +346,8 @@ fn request_pages(
     }
 }
 
-/// Invites the other full segments to join a transfer as donors. Neighbours are skipped, because they read from the
-/// same disk.
+/// Invites the other full segments to join a page transfer as donors. Segments in the same shard are skipped, because
+/// they read from the same disk.
 fn invite_donors(core: &mut SegmentCore, local: &dyn LocalSegments, actions: &mut Vec<CatchUpAction>) {
     for invitation in core.image_invitations() {
         if let Some(Route::Remote(origin)) = route_to(core, invitation.to, local) {

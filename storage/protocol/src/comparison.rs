@@ -9,11 +9,11 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 /// What the response to a [`crate::ReadRange`] contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RangeForm {
-    /// The pages themselves, for a normal read.
+    /// The response contains the pages themselves, as for a normal read.
     Pages,
-    /// A [`CopyReport`] without images.
+    /// The response is a [`CopyReport`] with checksums but without page images.
     Digests,
-    /// A [`CopyReport`] with images.
+    /// The response is a [`CopyReport`] with page images.
     Images,
 }
 
@@ -66,9 +66,9 @@ pub struct PageCopy {
     pub lsn: Lsn,
     /// The checksum of the copy's bytes.
     pub digest: u32,
-    /// The record at which the copy stopped before reaching the read point, if any.
+    /// The record that could not be applied, if the copy did not reach the read point.
     pub unapplied: Option<UnappliedRecord>,
-    /// The copy's bytes, if [`RangeForm::Images`] was requested.
+    /// The copy's bytes, if [`RangeReplyFormat::Images`] was requested.
     pub image: Option<Page>,
 }
 
@@ -83,9 +83,10 @@ impl PageCopy {
 /// How the copies of a page differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
-    /// Some copies are older than others, but there is no evidence that the writer has changed an old one.
+    /// Some copies are older than others, but there is no evidence that the writer has based a change on an outdated
+    /// copy.
     Outdated,
-    /// The writer has changed an old copy, so each copy has changes that the other lacks.
+    /// The writer has based a change on an outdated copy, so each copy has changes that another lacks.
     Diverged,
 }
 

@@ -14,8 +14,8 @@ use crate::message::{Address, CreateSegment, Epochs};
 /// The version of the stored format.
 const CONTROL_VERSION: u8 = 1;
 
-/// A segment's identity and promised epochs. It is small, and is replaced atomically and durably before the segment
-/// acts on it.
+/// A segment's durable control state: its identity, and the epochs below which it has promised to reject requests. It
+/// is small, and is replaced atomically and durably before the segment acts on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlState {
     /// The volume that the segment belongs to.
@@ -26,15 +26,16 @@ pub struct ControlState {
     pub geometry: VolumeGeometry,
     /// The newest volume epoch that the segment has promised. It rejects older ones.
     pub volume_epoch: VolumeEpoch,
-    /// The truncated LSN ranges, as of the history's own epoch.
+    /// The LSN ranges that recoveries have truncated.
     pub history: Arc<TruncationHistory>,
-    /// The volume epoch of the writer that stored the history here. It takes precedence over the histories' own epochs
-    /// in deciding which is later, because a recovery may have to roll back a newer history whose recovery never
-    /// completed.
+    /// The volume epoch of the writer that stored the truncation history on this segment.
+    ///
+    /// When two histories are compared, this epoch takes precedence over their own epochs. The reason is that a
+    /// recovery may have to roll back a newer history, left by a recovery that never completed.
     pub history_writer: VolumeEpoch,
     /// The protection group's membership.
     pub membership: Arc<Membership>,
-    /// Whether the SCL has ever reached the segment's join point.
+    /// Whether the segment has ever caught up with the records that were durable when it was added to its group.
     pub joined: bool,
 }
 
@@ -74,13 +75,13 @@ impl ControlState {
         Ok(())
     }
 
-    /// The SCL from which the segment counts in quorums, or `None` once it has left the membership.
+    /// The SCL that the segment must reach before it counts in quorums, or `None` once it has left the membership.
     pub fn join_point(&self) -> Option<Lsn> {
         self.membership.member(self.address.segment).map(|m| m.join_point)
     }
 
-    /// Whether a history supersedes the stored one: it was written by a later writer, or by the same writer with a
-    /// later history epoch (rule 6).
+    /// Whether a truncation history supersedes the stored one: it was written by a later writer, or by the same writer
+    /// with a later history epoch (rule 6).
     pub fn is_superseded_by(&self, history: &TruncationHistory, writer: VolumeEpoch) -> bool {
         (writer, history.epoch()) > (self.history_writer, self.history.epoch())
     }

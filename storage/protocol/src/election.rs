@@ -19,15 +19,15 @@ use core::cmp::Reverse;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::lease::{Renewal, heartbeat_interval_ms};
 
-/// The choice of an instance as the writer. Of two appointments, the greater is in effect. Terms can only be equal
-/// after the store was rolled back.
+/// The result of an election: which instance is the writer. Of two appointments, the one that compares greater is in
+/// effect. Two can only have the same term after the metadata store was rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Appointment {
     /// The appointment's sequence number.
     pub term: u64,
     /// The writer's run ID, a number that an instance chooses anew at each start.
     pub writer: Option<u64>,
-    /// The router on the writer's machine.
+    /// The ID of the router on the writer's machine.
     pub router: u16,
 }
 
@@ -54,26 +54,27 @@ pub struct Candidate {
 /// The state that a router sends to the other routers, at every heartbeat interval and whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announcement {
-    /// The newest appointment that the router knows to have been stored.
+    /// The newest choice of a writer that the router knows to be in the metadata store.
     pub appointment: Appointment,
     /// Whether the appointed writer belongs to this router and has a valid lease.
     pub has_writer: bool,
-    /// See [`Renewal::fenced_epoch`].
+    /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
     pub fenced_epoch: u64,
-    /// The best candidate among the router's own instances.
+    /// The best candidate for writer among the instances on the router's machine.
     pub candidate: Option<Candidate>,
 }
 
-/// A request to the metadata store. Report its result with [`Election::on_stored`] or [`Election::on_store_failed`].
+/// A request to the metadata store for the election record. Report its result with [`Election::on_stored_record`] or
+/// [`Election::on_store_failed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionRequest {
-    /// Read the record.
+    /// Read the election record.
     Read,
-    /// Write the record if it is still at this revision, or still absent.
+    /// Write the election record if it is still at this revision, or still absent for `None`.
     Write(Option<u64>, ElectionRecord),
 }
 
-/// A role change for one of the router's own instances, identified by its run ID.
+/// A role change for one of the instances on the router's machine, identified by its run ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoleChange {
     /// Become the writer and open the volume.
@@ -96,7 +97,7 @@ struct Instance {
     standing: InstanceRole,
     /// The time of the instance's last heartbeat. For a deposed writer, this is the last one that renewed its lease.
     last_heartbeat_ms: u64,
-    /// The instance's volume epoch, once its takeover is complete.
+    /// The instance's volume epoch, once it has completed taking over as the writer.
     epoch: u64,
 }
 
@@ -114,15 +115,16 @@ pub struct Election {
     router: u16,
     lease_ms: u64,
     instances: BTreeMap<u64, Instance>,
-    /// For each other router, its candidate and the time of its last announcement.
+    /// For each other router, its best candidate for writer and the time of its last announcement.
     peers: BTreeMap<u16, (Option<Candidate>, u64)>,
     appointment: Appointment,
-    /// Another router's writer is not challenged before this time.
+    /// The time until which a writer on another machine is assumed to be alive, so that this router does not try to
+    /// replace it.
     trusted_until_ms: u64,
     successor: Option<u64>,
     fenced_epoch: u64,
     stored: StoredElection,
-    /// Whether `stored` is recent enough to base a write on.
+    /// Whether the cached election record is recent enough to base a write on.
     is_stored_current: bool,
     request: Option<ElectionRequest>,
     next_read_ms: u64,
@@ -141,7 +143,7 @@ impl Election {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// The appointment in effect, as far as this router knows.
+    /// The current choice of a writer, as far as this router knows.
     pub fn appointment(&self) -> Appointment {
         self.appointment
     }
@@ -155,8 +157,8 @@ impl Election {
         );
     }
 
-    /// Handles a heartbeat that an instance sent at `sent_ms` on its own clock. `epoch` is zero until it has completed
-    /// a takeover.
+    /// Handles a heartbeat that an instance sent at `sent_ms` on its own clock. `epoch` is zero until the instance has
+    /// completed taking over as the writer.
     pub fn on_heartbeat(
         &mut self,
         run: u64,
@@ -192,12 +194,14 @@ impl Election {
         }
     }
 
-    /// Prefers this instance as the successor of the router's own writer, if it is a candidate at that time.
+    /// Makes this instance the preferred successor of the writer on this machine. It must still be eligible when the
+    /// successor is chosen.
     pub fn prefer(&mut self, run: u64) {
         self.successor = Some(run);
     }
 
-    /// Whether a local instance has sent a heartbeat within half a lease. After a pause of the whole machine, none has.
+    /// Whether a local instance has sent a heartbeat within half a lease period. After a pause of the whole machine,
+    /// this is false for all instances.
     pub fn is_alive(&self, run: u64, now_ms: u64) -> bool {
         self.instances.get(&run).is_some_and(|instance| self.is_recent(instance.last_heartbeat_ms, now_ms))
     }
@@ -247,7 +251,7 @@ impl Election {
         self.request
     }
 
-    /// Handles the record and its revision, as returned by a read or a successful write.
+    /// Handles the election record and its revision, as returned by a read or a successful write.
     pub fn on_stored(&mut self, stored: Option<(u64, ElectionRecord)>, now_ms: u64) {
         let (revision, record) = stored.unzip();
         let record = record.unwrap_or_default();
@@ -271,7 +275,7 @@ impl Election {
         }
     }
 
-    /// Handles a conflict or a timeout. The next read shows whether a write took effect.
+    /// Handles a conflict or a timeout of a metadata store request. The next read shows whether a write took effect.
     pub fn on_store_failed(&mut self, now_ms: u64) {
         if let Some(ElectionRequest::Write(_, record)) = self.request.take()
             && self.bugs.has(InjectedBug::AppointedWithoutResponse)

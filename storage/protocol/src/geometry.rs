@@ -28,8 +28,8 @@ impl VolumeGeometry {
         self.segment_pages
     }
 
-    /// The protection group of a page. With very small segments, all pages beyond the highest group number map to that
-    /// group, but no volume grows that far.
+    /// The protection group that contains a page. Pages beyond the highest possible group number map to that group,
+    /// which can only happen with very small segments, and no volume grows that far.
     pub fn pg_of(&self, page: PageId) -> PgId {
         let pg = page.get() / self.segment_pages;
         PgId::new(u32::try_from(pg).unwrap_or(u32::MAX))
@@ -56,7 +56,7 @@ pub enum Copies {
 }
 
 impl Copies {
-    /// Returns `None` unless `count` is 1, 3 or 6.
+    /// Converts a number of copies. Returns `None` unless `count` is 1, 3 or 6.
     pub fn new(count: usize) -> Option<Self> {
         [Self::One, Self::Three, Self::Six].into_iter().find(|copies| copies.count() == count)
     }
@@ -86,15 +86,16 @@ pub struct Member {
     pub node: NodeId,
     /// The zone of the segment's node.
     pub zone: Zone,
-    /// The PGCL at the time the segment joined. The segment counts in no read, seal or recovery quorum until its SCL
-    /// has first reached this. Zero for an original member.
+    /// The group's durable LSN (PGCL) when the segment joined, or zero for an original member. The segment counts in no
+    /// read, seal or recovery quorum until its SCL has reached this.
     pub join_point: Lsn,
 }
 
 impl Member {
-    /// Whether an SCL covers all records up to the join point. The join point may not be a record, if the group was
-    /// empty or a recovery has truncated it. That case is decided by `durable`: a VDL and the group's last record at or
-    /// below it.
+    /// Whether a segment with this SCL has all records that were durable when it joined.
+    ///
+    /// The join LSN may not be that of a record, if the group was empty or a recovery has truncated it. That case is
+    /// decided by `durable`: a VDL and the group's last record at or below it.
     pub(crate) fn has_reached_join_point(
         &self,
         scl: Lsn,
@@ -176,8 +177,10 @@ impl Membership {
     }
 
     /// Creates a membership with full and tail segments (SIGMOD 2018, section 4.2). The first member of each zone is
-    /// full. The quorums are the uniform ones, except that a read also needs a full segment. That term defines which
-    /// segments are full, so a replacement inherits the role.
+    /// full.
+    ///
+    /// The quorums are those of [`Membership::uniform`], except that a read also needs a full segment. That part of the
+    /// read quorum is what defines which segments are full, so a replacement segment inherits the role.
     ///
     /// # Errors
     /// Same as [`Membership::uniform`].
@@ -238,8 +241,8 @@ impl Membership {
         self.members.iter().find(|m| m.segment == segment)
     }
 
-    /// Returns the next membership, in which `joining` is replacing `failed`. Writes must then reach a quorum of both
-    /// outcomes. Replacements can be nested.
+    /// Returns the next membership, in which `joining` is replacing `failed`. Writes must then reach a quorum both with
+    /// the old segment and with the new one. Replacements can be nested.
     ///
     /// # Errors
     /// Fails if `failed` is not a member, `joining` already is one, or the quorums would not overlap, including those
@@ -261,10 +264,10 @@ impl Membership {
     }
 
     /// Returns the next membership, without `leaving`. This ends a replacement, by either completing or reverting it.
-    /// Completing requires that the new segment has reached its join point. Reverting is always allowed.
+    /// Completing requires that the new segment has caught up. Reverting is always allowed.
     ///
     /// # Errors
-    /// Fails if every alternative includes `leaving`, or the quorums would not overlap.
+    /// Fails if every quorum alternative includes `leaving`, or the quorums would not overlap.
     pub fn without(&self, leaving: SegmentId) -> Result<Membership, QuorumError> {
         let alternatives: Vec<QuorumPair> =
             self.alternatives.iter().filter(|p| !p.write.contains(leaving)).cloned().collect();
@@ -279,8 +282,8 @@ impl Membership {
         Ok(next)
     }
 
-    /// Returns the membership after a repair: the alternative `kept`, with some of its segments swapped for new
-    /// members.
+    /// Returns the membership after a repair. It has only the quorums `kept`, in which the segments listed in `swaps`
+    /// are replaced by new members.
     pub(crate) fn repaired(
         &self,
         epoch: MembershipEpoch,
@@ -298,7 +301,7 @@ impl Membership {
         Ok(next)
     }
 
-    /// Checks that every read quorum intersects every set of segments that meets `write`. Members that are still
+    /// Checks that every read quorum intersects every set of segments that satisfies `write`. Members that are still
     /// joining do not count for the read.
     fn check_reads_overlap(&self, write: &QuorumSet) -> Result<(), QuorumError> {
         let joining: Vec<SegmentId> =
@@ -307,8 +310,8 @@ impl Membership {
     }
 }
 
-/// Combines one expression from each alternative into a single expression. With only one alternative, returns its
-/// expression unchanged.
+/// Combines one quorum expression from each of the `alternatives` into a single expression. With only one alternative,
+/// returns its expression unchanged.
 fn combine_quorums(
     alternatives: &[QuorumPair],
     part: impl Fn(&QuorumPair) -> QuorumSet,

@@ -26,11 +26,11 @@ const RESEND_MS: u64 = 1000;
 /// How long to wait for the remaining nodes once a write quorum has created its segments.
 const STRAGGLER_TIMEOUT_MS: u64 = 2000;
 const ROUND_TIMEOUT_MS: u64 = 30_000;
-/// How many segment IDs are skipped when a stale volume record is corrected. Nodes that are down may have segments with
-/// IDs that were never reported.
+/// The number of segment IDs that are skipped when a stale volume record is corrected. Nodes that are down may have
+/// segments with IDs that were never reported.
 const SKIPPED_SEGMENTS: u64 = 1 << 20;
-/// Each volume epoch has its own range of segment IDs, so that two writers get different IDs even if the store was
-/// rolled back.
+/// The size of each volume epoch's range of segment IDs. Separate ranges give two writers different IDs even if the
+/// metadata store was rolled back.
 const SEGMENTS_PER_EPOCH: u64 = 1_000_000_000;
 
 /// The counters in the volume record, which only increase.
@@ -45,10 +45,10 @@ pub struct VolumeCounters {
 }
 
 impl VolumeCounters {
-    /// The counters of a store that has no volume.
+    /// The counters of a metadata store that has no volume.
     pub const NONE: Self = Self { volume_epoch: VolumeEpoch::ZERO, next_segment: 0, groups: 0 };
 
-    /// Whether any of these counters is lower than in `known`, which means that the store has lost an update.
+    /// Whether any of these counters is lower than in `known`, which means that the metadata store has lost an update.
     pub fn is_behind(self, known: Self) -> bool {
         self.volume_epoch < known.volume_epoch
             || self.next_segment < known.next_segment
@@ -62,7 +62,7 @@ impl VolumeCounters {
         Self { volume_epoch, next_segment, ..self }
     }
 
-    /// The corrected counters for a store that is behind `known`.
+    /// Returns the corrected counters for a metadata store whose counters are behind `known`.
     pub fn raised_to(self, known: Self) -> Self {
         Self {
             volume_epoch: self.volume_epoch.max(known.volume_epoch),
@@ -72,28 +72,29 @@ impl VolumeCounters {
     }
 }
 
-/// The driver's next step. Writes are conditional on the revision at which their key was last read.
+/// The driver's next step in adding a protection group. A write to the metadata store is conditional on the revision at
+/// which its key was last read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrowthStep {
-    /// Read the volume record, then call [`GrowthCore::on_volume`].
+    /// Read the volume record, then call [`AddGroupCore::on_volume_read`].
     ReadVolume,
-    /// Read the group's key, then call [`GrowthCore::on_group`].
+    /// Read the group's key, then call [`AddGroupCore::on_group_read`].
     ReadGroup,
-    /// Write the volume record, then call [`GrowthCore::on_written`].
+    /// Write the volume record, then call [`AddGroupCore::on_write_result`].
     WriteVolume(VolumeCounters),
-    /// Write the group's key, then call [`GrowthCore::on_written`].
+    /// Write the group's key, then call [`AddGroupCore::on_write_result`].
     WriteGroup(Arc<Membership>),
     /// Send these messages.
     Send(Vec<(NodeId, Message)>),
-    /// Wait for messages until this time at most, and pass them to [`GrowthCore::on_message`].
+    /// Wait for messages until this time at most, and pass them to [`AddGroupCore::on_message`].
     Wait(u64),
-    /// The store is stale: overwrite it with the writer's own layout.
+    /// The metadata store is stale: overwrite it with the writer's layout.
     RestoreLayout,
     /// The state machine has finished, with the new group or an error.
     Done(Result<Arc<Membership>, GrowthError>),
 }
 
-/// Why no group was added.
+/// The reason why a protection group could not be added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrowthError {
     /// There is a newer writer.
@@ -191,7 +192,8 @@ impl GrowthCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// The minimum counters that the store must have, including the IDs that this state machine has reserved.
+    /// The minimum counters that the metadata store must have, including the segment IDs that this state machine has
+    /// reserved.
     pub fn known_counters(&self) -> VolumeCounters {
         self.known_counters
     }
@@ -308,7 +310,8 @@ impl GrowthCore {
         silent.map(|m| (m.node, question(Address { pg: self.target_group(), segment: m.segment }))).collect()
     }
 
-    /// Moves on to the next step if the current round is complete or has timed out. Returns whether it did.
+    /// Moves on to the next step if the current round of requests to the segments is complete or has timed out. Returns
+    /// whether it did.
     fn try_end_round(&mut self, new_group: &Membership, waited_ms: u64) -> bool {
         let has_answered = |segment| self.responded.contains(&segment);
         let is_complete = new_group.members().iter().all(|member| has_answered(member.segment));

@@ -8,16 +8,16 @@
 use alloc::vec::Vec;
 use redoubt_page::{Lsn, VolumeEpoch};
 
-/// The maximum number of ranges in a history, as a limit for decoding. A recovery that finds nothing written since the
-/// previous one does not lengthen the list.
+/// The maximum number of ranges in a truncation history, as a limit for decoding. A recovery adds no range if nothing
+/// was written since the previous recovery.
 pub const MAX_TRUNCATED_RANGES: usize = 1 << 20;
 
-/// A range of LSNs, `(after, upto]`, that a recovery truncated, so that they never became part of the volume.
+/// A range of LSNs, `(start_lsn, end_lsn]`, that a recovery truncated, so that they never became part of the volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TruncatedRange {
-    /// The VDL that the recovery found. It is not itself truncated.
+    /// The exclusive start of the range: the VDL that the recovery found.
     pub after: Lsn,
-    /// The highest LSN any earlier epoch could have allocated.
+    /// The inclusive end of the range: the highest LSN that any earlier writer could have allocated.
     pub upto: Lsn,
     /// The volume epoch of the recovery that truncated the range.
     pub epoch: VolumeEpoch,
@@ -36,7 +36,7 @@ pub enum HistoryError {
     /// A range ends at or before its start.
     #[error("a truncated LSN range is empty")]
     EmptyRange,
-    /// The ranges are not in ascending order with live LSNs between them.
+    /// The ranges are not in ascending order with untruncated LSNs between them.
     #[error("truncated LSN ranges are out of order")]
     OutOfOrder,
     /// A range's epoch is above the history's own, or the epochs do not increase along the list.
@@ -104,8 +104,8 @@ impl TruncationHistory {
         self.ranges.last().map_or(Lsn::ZERO, |r| r.upto)
     }
 
-    /// Returns this history with one more range, as written by the recovery of `epoch`. Ranges that the new one covers,
-    /// because no record between them survived, are dropped from the list, and their LSNs stay truncated.
+    /// Returns this history with one more range, as written by the recovery of `epoch`. If no record survived between
+    /// the new range and earlier ones, it absorbs them: they leave the list, but their LSNs stay truncated.
     ///
     /// # Errors
     /// Fails if the range does not extend the history. See `HistoryError`.

@@ -41,8 +41,8 @@ number!(
     NodeId, u16, "node "
 );
 number!(
-    /// Identifies one copy of one protection group. An ID is never reused: a node that lost its disk gets new segments,
-    /// because a voter that forgets its promised epochs can cause data loss.
+    /// Identifies one copy of one protection group. An ID is never reused. A node that lost its disk gets new segments,
+    /// because a segment that forgot which epochs it had promised to reject could cause data loss.
     SegmentId, u64, "segment "
 );
 number!(

@@ -18,61 +18,65 @@ pub enum InjectedBug {
     EpochCheckedOnlyAtReceipt,
     /// A segment's promise to reject older epochs is lost when it restarts.
     VolatileEpoch,
-    /// A segment reports its state at the time that the seal arrived, and rejects older epochs only once its promise is
-    /// durable.
+    /// A segment takes its report when the seal request arrives, but starts rejecting older epochs only once the new
+    /// epoch is durable.
     ReportBeforeSeal,
-    /// Recovery uses the voters' lowest SCL instead of the highest.
+    /// Recovery uses the lowest SCL that a group's segments report instead of the highest.
     RecoverMinimum,
-    /// Recovery adds its range to the union of all histories that it saw.
+    /// Recovery adds its truncated range to the union of all truncation histories that it saw.
     HistoryMerged,
-    /// Recovery writes only its own range, and drops the earlier ones.
+    /// Recovery writes only its own truncated range, and drops the earlier ones.
     HistoryDropped,
     /// A segment accepts records from peers of any epoch, including truncated records.
     StaleGossipAccepted,
-    /// Recovery and the writer count a joining segment before it has reached its join point.
+    /// Recovery and the writer count a joining segment in quorums before it has caught up.
     JoinerCountsEarly,
-    /// Until a change is installed, the writer lets PGCL pass a joining segment's join point with only the old write
-    /// quorum.
+    /// While a membership change is being published, the writer lets PGCL advance past the new segment's join LSN with
+    /// only the old write quorum.
     JoinPointPassed,
     /// A segment commits a page transfer after its first message.
     TransferCommittedEarly,
-    /// Growth mistakes its own write, whose response was lost, for another process's.
+    /// When adding a group, the writer mistakes its own metadata write, whose response was lost, for another process's.
     LostResponseTreatedAsFailure,
-    /// Growth does not check the stored epoch.
+    /// When adding a group, the writer does not check the volume epoch in the metadata store.
     DeposedWriterGrows,
-    /// Growth allocates segment IDs from a store that was rolled back.
+    /// When adding a group, the writer allocates segment IDs from a metadata store that was rolled back.
     GrowthTrustsStaleStore,
-    /// Growth adds a group regardless of how few of its segments exist.
+    /// The writer adds a group regardless of how few of its segments exist.
     GroupCountedWithoutQuorum,
-    /// A survey ignores groups beyond the store's group count.
+    /// The layout survey before a recovery ignores groups beyond the metadata store's group count.
     SurveyStopsAtStoredCount,
-    /// A survey ignores the epochs that segments have promised.
+    /// The layout survey before a recovery ignores the epochs that segments have promised.
     SurveyKeepsStoredEpoch,
-    /// A survey ends although the unresponsive nodes could contain a write quorum.
+    /// The layout survey before a recovery ends although the unresponsive nodes could contain a write quorum.
     SurveyEndsEarly,
-    /// Recovery starts from the history of an empty group that a later writer has omitted.
+    /// Recovery starts from the truncation history of an empty last group, although a later writer has opened the
+    /// volume without that group.
     AbandonedHistoryTrusted,
-    /// A survey keeps the stored attempt to add a group, although a later attempt was used.
+    /// The layout survey keeps a group's membership from an abandoned attempt to add it, although a later attempt
+    /// succeeded.
     AbandonedGroupKept,
-    /// A recovery relies on the survey that preceded its seals.
+    /// A recovery does not survey the nodes for further groups again after it has sealed the segments.
     NoSurveyAfterSealing,
-    /// Growth does not confirm with group 0 that the writer has not been deposed.
+    /// When adding a group, the writer does not confirm with group 0 that it has not been deposed.
     GrowthUnconfirmed,
-    /// Growth counts nodes in its quorum that a survey treats as spares.
+    /// When adding a group, the writer counts spare nodes in its quorum, although a later layout survey does not wait
+    /// for them.
     GrowthHiddenOnSpares,
-    /// A membership change ignores the segment IDs that its epoch and growth have reserved.
+    /// A membership change reuses segment IDs that are reserved for earlier epochs or for a group being added.
     RepairReusesSegmentIds,
     /// A recovery counts promises that were made to another recovery with the same epoch.
     EpochShared,
     /// A recovery serves reads of records that only part of its read quorum has.
     ReadBeforeCopied,
-    /// A segment that lacks the new history serves pages with records that the history truncates.
+    /// A segment that lacks the new truncation history serves pages with records that the history truncates.
     EarlyReadOfTruncated,
     /// A segment commits a page transfer when only one donor's range is complete.
     TransferCommittedAfterOneRange,
-    /// Vacuum advances past the snapshots of an evicted reader before the barrier is logged.
+    /// Vacuum advances past the snapshots of an evicted reader before the barrier record that stops that reader is
+    /// logged.
     VacuumBeforeBarrier,
-    /// A new writer logs no barrier for the readers that it does not know of.
+    /// A new writer logs no barrier record to stop the readers that it does not know of.
     NoBarrierAtStart,
     /// The truncated range ends at the highest LSN seen rather than the highest that could exist.
     TruncateOnlySeenLsns,
@@ -80,33 +84,34 @@ pub enum InjectedBug {
     ReadsBehind,
     /// The writer uses the newest VCL as the VDL, which splits mini-transactions.
     VdlIgnoresCpl,
-    /// A pacing writer sends nothing to the trailing segments while the leading ones are connected.
+    /// The writer sends nothing to the slower segments as long as the fastest write quorum is connected.
     TrailingSegmentsSkipped,
-    /// With several batches in flight, a write quorum for the first counts for all.
+    /// With several batches in flight, a write quorum of acknowledgements for the first counts for all of them.
     FirstBatchCoversAll,
     /// A node that was once slow never gets page reads again.
     SlowNodeNeverProbed,
     /// Page reads go to a node regardless of how many it has outstanding.
     ReadQueueIgnored,
-    /// Every new position is announced even to idle groups.
+    /// Every new VDL and read floor is sent even to idle groups.
     IdleGroupsNotified,
-    /// A group becomes quiescent once its positions were sent, whether or not they arrived.
+    /// The writer treats a group as idle once it has sent the VDL and read floor, whether or not they arrived.
     QuiescentUnconfirmed,
-    /// A tail segment trims records that only one full segment has.
+    /// A tail segment drops records that only one full segment has.
     TrimAfterOneFullSegment,
-    /// A node stores a discard while the old page may still be read, or the record may still be truncated.
+    /// A node frees a discarded page while its old version may still be read, or the discard record may still be
+    /// truncated.
     DiscardedEarly,
-    /// A node stores a discard that a recovery has truncated.
+    /// A node applies a page discard whose record a recovery has truncated.
     TruncatedDiscardStored,
     /// A segment fetches only the pages that changed above its SCL, although its images lack older records.
     PagesAboveSclSuffice,
     /// A shard without a network never repeats a request for pages.
     EmbeddedRequestNotRepeated,
-    /// A shard without a network does not retry its neighbours after a transfer has timed out.
+    /// A shard without a network does not restart a page transfer between its segments after it has timed out.
     EmbeddedTransferNotRestarted,
-    /// A tail segment continues to use its images after it has trimmed records.
+    /// A tail segment continues to use its page images after it has dropped records that they lack.
     ImagesUsedAfterTrimming,
-    /// The new segments of a repair vote before they have any data.
+    /// The new segments of a repair count in read quorums before they have any data.
     RepairedSegmentsVoteEarly,
     /// A repair abandons segments although no read quorum is left.
     RepairWithoutReadQuorum,
@@ -120,17 +125,19 @@ pub enum InjectedBug {
     DeposedWriterPublishes,
     /// A copied data directory takes over the original's archive folder.
     ArchiveTakenByCopy,
-    /// A writer lists the archive only before sealing it.
+    /// A writer lists an archive folder only before it locks out the previous owner, and not again afterwards.
     ArchiveListedBeforeSeal,
-    /// An owner counts objects as archived although the folder is sealed.
+    /// The owner of an archive folder counts objects as archived although another writer has begun to take the folder
+    /// over.
     ArchiveSealIgnored,
-    /// A new owner sets no fence against late objects.
+    /// The new owner of an archive folder does not invalidate the objects that earlier owners upload late.
     ArchiveUnfenced,
-    /// An unknown owner's log is continued merely because it ends at an LSN that the volume has.
+    /// A writer continues the archived log of an unknown owner merely because that log ends at an LSN that the volume
+    /// has.
     ArchiveLsnTrusted,
-    /// A writer starts a new folder without recording that in the old one.
+    /// A writer starts a new archive folder without recording that in the old one.
     ArchiveLeftSilently,
-    /// An owner does not notice that the store has lost its last objects.
+    /// The owner of an archive folder does not notice that the object store has lost its last objects.
     ArchiveRollbackIgnored,
     /// A reader exposes its pages between the records of a mini-transaction.
     PartialMtrVisible,
@@ -138,29 +145,31 @@ pub enum InjectedBug {
     AppliedAboveVdl,
     /// A reader drops the records for a page that it is fetching.
     RecordsDroppedDuringFetch,
-    /// The writer's floors ignore its readers.
+    /// The writer does not retain the page versions and snapshots that its readers still need.
     ReaderFloorsIgnored,
-    /// A router obeys an older appointment after the metadata store was rolled back.
+    /// A router obeys an older election result after the metadata store was rolled back.
     OldAppointmentObeyed,
-    /// A router treats a failed write of an appointment as a success.
+    /// A router treats a failed write of an election result as a success.
     AppointedWithoutResponse,
     /// A router that cannot reach the writer's router deposes the writer at once.
     DeposedWithoutChallenge,
     /// A new writer does not wait for the read lease of a previous writer that is not known to have stopped.
     ReadLeaseNotAwaited,
-    /// Segments that a newer writer has sealed count for the read lease.
+    /// Responses from segments that a newer writer has sealed still renew the old writer's read lease.
     ConfirmedUnderAnyEpoch,
-    /// Responses to earlier requests count for the read lease.
+    /// Responses to earlier requests renew the writer's read lease.
     ConfirmedByOldResponses,
     /// A writer is appointed while the previous writer's lease is still valid.
     LeaseCutShort,
     /// A deposed writer's lease is renewed.
     DeposedLeaseRenewed,
-    /// Heavy sessions may fill the log up to a fixed number of bytes.
+    /// The throttle lets sessions that write in bulk have a fixed number of bytes in flight, instead of adapting to the
+    /// write rate.
     WindowInBytes,
-    /// The throttle keeps the base delay of a disk that was slow once.
+    /// The throttle never measures the unloaded write latency again, so it keeps the value from a disk that was slow
+    /// once.
     BaseDelayNeverRenewed,
-    /// Light sessions queue with the heavy ones.
+    /// Sessions that write little are queued together with those that write in bulk.
     LightSessionsThrottled,
     /// A lagging reader, archive or node does not slow down writers.
     PressureIgnored,

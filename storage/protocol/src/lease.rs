@@ -28,7 +28,7 @@ pub fn heartbeat_interval_ms(lease_ms: u64) -> u64 {
 pub struct Renewal {
     /// When the heartbeat was sent.
     pub sent_ms: u64,
-    /// No writer of this volume epoch or an earlier one is still serving clients.
+    /// The highest volume epoch whose writer is known to have stopped serving clients, as have all earlier writers.
     pub fenced_epoch: u64,
 }
 
@@ -53,8 +53,9 @@ impl Takeover {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Whether this writer is still appointed, and all earlier writers have stopped serving. Earlier writers are
-    /// identified by epoch, because the election record may have lost one.
+    /// Whether the takeover is complete: this instance is still the elected writer, and all earlier writers have
+    /// stopped serving. Earlier writers are identified by epoch, because the election record may have lost track of
+    /// one.
     pub fn is_complete(&self, renewal: Renewal) -> bool {
         let follows_fenced = renewal.fenced_epoch.checked_add(1) == Some(self.epoch.get())
             || self.bugs.has(InjectedBug::ReadLeaseNotAwaited);

@@ -13,14 +13,14 @@ use crate::batch::{BatchSummary, LsnRun, RecordBatch};
 use crate::history::TruncationHistory;
 use crate::ids::PersistToken;
 
-/// The maximum number of extents that may wait for gaps to close.
+/// The maximum number of extents (runs of records received together) that may wait above a gap in a segment's records.
 pub(crate) const MAX_WAITING_EXTENTS: usize = 16 * 1024;
 
 /// The error for records that conflict with the stored ones, by giving one record two different successors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainConflict;
 
-/// The error for a history that truncates records which are no longer tracked individually.
+/// The error for a truncation that reaches back to records which the segment no longer tracks individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TruncationTooDeep;
 
@@ -28,38 +28,40 @@ pub(crate) struct TruncationTooDeep;
 #[derive(Clone, Debug)]
 struct Extent {
     summary: Arc<BatchSummary>,
-    /// The last live record. It is lower than the summary's if the history has truncated the rest.
+    /// The last record that is not truncated. It is lower than the summary's last record if a recovery has truncated
+    /// the rest.
     last: Lsn,
     token: PersistToken,
     epoch: VolumeEpoch,
     persisted: bool,
 }
 
-/// A batch of durable, linked records that a recovery may still need to know about.
+/// A batch of durable records at or below SCL, whose LSNs a recovery may still need.
 #[derive(Clone, Debug)]
 struct LinkedBatch {
     summary: Arc<BatchSummary>,
     last: Lsn,
 }
 
-/// The LSNs of the records that a segment has: the linked chain up to SCL, and the extents that wait above it.
+/// The LSNs of the records that a segment has: the gapless chain up to SCL, and the extents of records that wait above
+/// a gap.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordLinks {
     scl: Lsn,
-    /// The extents above SCL, in ascending order and without overlap.
+    /// The runs of received records above SCL, in ascending order and without overlap.
     waiting: VecDeque<Extent>,
-    /// The highest record that is linked or waiting.
+    /// The LSN of the highest record received, whether or not there is a gap below it.
     highest: Lsn,
-    /// The last linked record at or below the persisted VDL (or SCL, if that is lower).
+    /// The last record of the gapless chain at or below the persisted VDL.
     base: Lsn,
     /// The persisted VDL. Records below it need not be tracked individually.
     chain_floor: Lsn,
-    /// Batches with linked records above `chain_floor`.
+    /// The batches of the gapless chain that have records above the persisted VDL.
     chain: VecDeque<LinkedBatch>,
 }
 
 impl RecordLinks {
-    /// Starts with all records linked up to `scl`, none of which is tracked individually.
+    /// Creates the state of a segment that has all records up to `scl`. None of them is tracked individually.
     pub(crate) fn starting_at(scl: Lsn, chain_floor: Lsn) -> RecordLinks {
         RecordLinks {
             scl,
@@ -94,8 +96,8 @@ impl RecordLinks {
         self.waiting.len() < MAX_WAITING_EXTENTS
     }
 
-    /// Drops those missing parts of a batch for which there is no capacity, and returns whether the batch is accepted.
-    /// The part that directly follows SCL is always accepted, because only it can close the gap.
+    /// Removes those new parts of a batch that would exceed the limit on waiting extents, and returns whether the batch
+    /// is accepted. The part that directly follows SCL is always accepted, because only it can close the gap.
     pub(crate) fn retain_within_capacity(&self, parts: &mut Vec<RecordBatch>) -> bool {
         parts.retain(|part| self.has_capacity() || part.summary().prev_pg_lsn() == self.scl);
         self.has_capacity() || !parts.is_empty()
@@ -152,7 +154,7 @@ impl RecordLinks {
         Ok(())
     }
 
-    /// Adds an extent that `collect_missing` has returned.
+    /// Adds an extent of new records, as returned by `collect_new_parts`.
     #[inline(always)]
     pub(crate) fn insert(&mut self, summary: &Arc<BatchSummary>, token: PersistToken, epoch: VolumeEpoch) {
         let extent =
@@ -174,7 +176,7 @@ impl RecordLinks {
         }
     }
 
-    /// Removes the extent of a persist request that no longer counts. Returns whether it was still present.
+    /// Removes the records of a persist request that has been invalidated. Returns whether they were still present.
     pub(crate) fn discard(&mut self, token: PersistToken, first: Lsn) -> bool {
         let Some(at) = self.find(token, first) else { return false };
         self.waiting.remove(at);
@@ -200,7 +202,7 @@ impl RecordLinks {
         self.waiting.get(at).filter(|e| e.token == token).map(|_| at)
     }
 
-    /// Advances SCL over every durable extent that links to it. Returns whether SCL changed.
+    /// Advances SCL over every durable extent that follows it without a gap. Returns whether SCL changed.
     #[inline(always)]
     pub(crate) fn advance(&mut self, over_gaps: bool) -> bool {
         let before = self.scl;
@@ -217,7 +219,8 @@ impl RecordLinks {
         self.scl > before
     }
 
-    /// Called when the persisted VDL has advanced. Recovery needs no details of the records at or below it.
+    /// Stops tracking the records up to the newly persisted VDL individually, because recovery needs no details of
+    /// them.
     #[inline]
     pub(crate) fn raise_chain_floor(&mut self, persisted_vdl: Lsn) {
         self.chain_floor = self.chain_floor.max(persisted_vdl);
@@ -236,7 +239,7 @@ impl RecordLinks {
         }
     }
 
-    /// The linked records above the persisted VDL, and the consistency points among them.
+    /// The records of the gapless chain above the persisted VDL, and the consistency points among them.
     pub(crate) fn chain(&self) -> (Vec<LsnRun>, Vec<Lsn>) {
         let (mut runs, mut cpls): (Vec<LsnRun>, Vec<Lsn>) = (Vec::new(), Vec::new());
         for part in &self.chain {
@@ -264,7 +267,8 @@ impl RecordLinks {
         self.trim_chain();
     }
 
-    /// Checks that this history can be applied, which requires that it truncates nothing below the tracked chain.
+    /// Checks that a truncation history can be applied. It must only truncate records that are still tracked
+    /// individually.
     pub(crate) fn check_can_truncate(&self, history: &TruncationHistory) -> Result<(), TruncationTooDeep> {
         if history.is_truncated(self.base) { Err(TruncationTooDeep) } else { Ok(()) }
     }

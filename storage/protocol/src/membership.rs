@@ -30,17 +30,19 @@ use placement::NodeLoads;
 pub use placement::NodePool;
 use repair::Repair;
 
-/// The maximum number of concurrent changes at which a working segment is still moved.
+/// The limit on concurrent membership changes for moves of healthy segments. At this limit, no further drain or
+/// rebalancing move starts.
 const MAX_CONCURRENT_MOVES: usize = 4;
-/// After a tick with nothing to do, one tick is skipped per this many groups, unless something changes.
+/// Reduces the cost of scanning large volumes. After a tick that found no work, the scan skips one tick for every this
+/// many groups, unless something changes.
 const GROUPS_PER_SKIPPED_TICK: usize = 64;
 /// Like `GROUPS_PER_SKIPPED_TICK`, but used while some node is unreachable.
 const GROUPS_PER_SKIPPED_TICK_IN_OUTAGE: usize = 1024;
-/// No segment of an unreachable node is replaced while this many changes are in progress. The node may return before
-/// the rest are started.
+/// The limit on concurrent membership changes for replacing the segments of unreachable nodes. It is low because the
+/// node may return before the rest are started.
 const MAX_CONCURRENT_REBUILDS: usize = 16;
-/// No lost segment is replaced while this many changes are in progress. The store publishes one membership at a time,
-/// so more would time out.
+/// The limit on concurrent membership changes for replacing lost segments. The metadata store is updated one membership
+/// at a time, so more changes would time out.
 const MAX_CONCURRENT_REFILLS: usize = 256;
 
 /// Why a segment leaves its group.
@@ -61,11 +63,13 @@ pub enum ChangeReason {
 pub enum ChangeStep {
     /// Waiting for the node to create the new segment.
     Creating,
-    /// Waiting for the new membership to be written to the metadata store. Status output calls this step `naming`.
+    /// The change is waiting for the new membership to be written to the metadata store. Status output calls this step
+    /// `naming`.
     Publishing,
-    /// Waiting for enough segments to store the new membership.
+    /// The change is waiting for enough segments to store the new membership. Status output calls this step `settling`.
     Settling,
-    /// Waiting for the new segment to receive everything that was durable when it joined.
+    /// The change is waiting for the new segment to receive everything that was durable when it joined. Status output
+    /// calls this step `filling`.
     Filling,
 }
 
@@ -74,7 +78,8 @@ pub enum ChangeStep {
 pub struct ChangeStatus {
     /// The segment that is leaving.
     pub leaving: SegmentId,
-    /// The segment that is joining. It counts in no read quorum until it has everything up to its join point.
+    /// The segment that is joining. It counts in no read quorum until it has everything that was durable when the
+    /// change began.
     pub joining: SegmentId,
     /// The LSN up to which the group was durable when the change began.
     pub join_point: Lsn,
@@ -87,7 +92,8 @@ pub struct ChangeStatus {
 pub enum MembershipOutput {
     /// Send this creation request to the node.
     Create(NodeId, Box<CreateSegment>),
-    /// The writer or recovery has messages for this membership's segments, some of which may be new.
+    /// Send the messages that the writer or recovery now has for this membership's segments. Some of those segments may
+    /// be new.
     Wake(PgId, Arc<Membership>),
     /// The replacement of the first member by the second has begun.
     Replacing(PgId, Member, Member, ChangeReason),
@@ -126,7 +132,7 @@ pub struct MembershipCore {
     /// For each node, the last segment whose creation timed out.
     overdue: BTreeMap<NodeId, SegmentId>,
     now_ms: u64,
-    /// The nodes that may store segments, or `None` before `set_pool`. Until then, segments stay on their nodes.
+    /// The nodes that may store segments, or `None` before `set_node_pool`. Until then, segments stay on their nodes.
     pool: Option<NodePool>,
     unreachable_since_ms: BTreeMap<NodeId, u64>,
     /// When each node last failed to create a segment.
@@ -137,11 +143,10 @@ pub struct MembershipCore {
     /// The highest membership epoch that each member has reported.
     reported_epochs: BTreeMap<Address, MembershipEpoch>,
     changes: BTreeMap<PgId, Change>,
-    /// The segment IDs allocated from the store for the next tick. `segment_ids_needed` is how many more the current
-    /// tick needs.
+    /// The segment IDs that were allocated from the metadata store for the next tick.
     segment_ids: Range<u64>,
     segment_ids_needed: u64,
-    /// The lowest segment ID that may be used, even if the store hands out a lower one.
+    /// The lowest segment ID that may be used, even if the metadata store hands out a lower one.
     next_segment: u64,
     /// The spare nodes that this state machine has activated.
     activated: BTreeSet<NodeId>,
@@ -149,7 +154,8 @@ pub struct MembershipCore {
     jobs: VecDeque<StoreJob>,
     is_request_outstanding: bool,
     is_deposed: bool,
-    /// The group that was last compared with the store, and when.
+    /// The number of the group whose membership was last compared with the metadata store, and the time of that
+    /// comparison.
     last_audit: (u32, u64),
     /// The number of upcoming ticks that skip the scan of the groups.
     ticks_to_skip: usize,
@@ -158,8 +164,8 @@ pub struct MembershipCore {
 }
 
 impl MembershipCore {
-    /// Creates the state machine for the owner of a volume epoch. Its clock starts at zero. The node of a new segment
-    /// may be unresponsive for `timeout_ms` before another is chosen.
+    /// Creates the state machine for the writer that has acquired `epoch`. Its clock starts at zero. The node of a new
+    /// segment may be unresponsive for `timeout_ms` before another is chosen.
     pub fn new(epoch: VolumeEpoch, new_segment: NewSegmentParams, timeout_ms: u64) -> Self {
         Self {
             epoch,

@@ -42,8 +42,8 @@ pub struct Epochs {
     pub membership: MembershipEpoch,
 }
 
-/// Writer to segment: records to store, and the volume's current positions. The response is `AppendAck` once the
-/// records are durable, or `Rejected`.
+/// A message from the writer to a segment, with records to store and the volume's current VDL and read floor. The
+/// response is `AppendAck` once the records are durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
     /// The destination segment.
@@ -56,12 +56,12 @@ pub struct Append {
     pub pg_tail: Lsn,
     /// The lowest read point that any live instance may still request. It is at most `vdl`.
     pub read_floor: Lsn,
-    /// The records, or `None` if the message only announces the positions.
+    /// The records, or `None` if the message only announces the VDL and read floor.
     pub batch: Option<RecordBatch>,
 }
 
-/// Segment to writer, recovery or peer: acknowledges all records up to its SCL. It is sent whenever SCL changes, even
-/// without a request.
+/// A segment's acknowledgement of all records up to its SCL, sent to the writer, a recovery or a peer. It is sent
+/// whenever SCL changes, even without a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendAck {
     /// The sending segment.
@@ -73,18 +73,18 @@ pub struct AppendAck {
     pub scl: Lsn,
 }
 
-/// Segment to requester: the request was rejected.
+/// A segment's response that rejects a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rejected {
     /// The sending segment.
     pub from: Address,
-    /// The ID of the rejected request, or zero for an `Append` or a `Fill`, which have none.
+    /// The ID of the rejected request, or zero for an `Append` or a `GapFill`, which have none.
     pub request: RequestId,
     /// Why the request was rejected.
     pub reason: RejectReason,
 }
 
-/// Instance to segment: requests a page as of a read point. The response is `PageReply` or `Rejected`.
+/// An instance's request to a segment for a page as of a read point. The response is `PageReply` or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadPage {
     /// The destination segment.
@@ -95,13 +95,13 @@ pub struct ReadPage {
     pub epochs: Epochs,
     /// The page to read.
     pub page: PageId,
-    /// The LSN as of which to read. It is a VDL that the instance has established.
+    /// The LSN as of which to read. It must be an LSN that the instance knows to have been a VDL.
     pub read_point: Lsn,
     /// The last record of the protection group at or below some VDL that is **not below** `read_point`.
     pub pg_tail: Lsn,
 }
 
-/// Segment to instance: the page's image as of the requested read point.
+/// A segment's response to `ReadPage`: the page's image as of the requested read point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageReply {
     /// The sending segment.
@@ -112,8 +112,8 @@ pub struct PageReply {
     pub image: SharedBytes,
 }
 
-/// Instance to segment: requests up to 64 adjacent pages as of one read point. The response is `RangeReply`, or
-/// `Rejected` for the whole range.
+/// An instance's request to a segment for up to 64 adjacent pages as of one read point. The response is `RangeReply`,
+/// or `Rejected` for the whole range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadRange {
     /// The read request for the first page.
@@ -135,20 +135,20 @@ impl ReadRange {
     }
 }
 
-/// Segment to instance: the response to a [`ReadRange`].
+/// A segment's response to a [`ReadRange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeReply {
     /// The sending segment.
     pub from: Address,
     /// The ID of the request.
     pub request: RequestId,
-    /// For each page, a `u16` length and that many bytes. A full-length entry is the checksummed page. A shorter one is
-    /// the filter's output, or the page's [`crate::PageParts`] if there is no filter. For the other range forms, this
-    /// is a [`crate::CopyReport`].
+    /// The requested pages, each as a `u16` length and that many bytes. A full-length entry is the checksummed page. A
+    /// shorter one is the filter's output, or the page's [`crate::PageParts`] if there is no filter. If page copies
+    /// were requested for comparison, this is a [`crate::CopyReport`] instead.
     pub parts: SharedBytes,
 }
 
-/// An `Append` with compressed records. Transports pack and unpack it, so the state machines never see one.
+/// An `Append` with compressed records. Transports compress and decompress it, so the state machines never see one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedAppend {
     /// The `Append` without its records.
@@ -157,19 +157,19 @@ pub struct PackedAppend {
     pub blocks: SharedBytes,
 }
 
-/// Recovery to segment: promise to reject all older epochs, then report the stored records. The response is
-/// `SealReport` once the promise is durable, or `Rejected`.
+/// A recovery's request that a segment promise to reject all older epochs, and then report its stored records. The
+/// response is `SealReport` once the promise is durable, or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seal {
     /// The destination segment.
     pub to: Address,
     /// The request ID, echoed in the response.
     pub request: RequestId,
-    /// The epoch to promise.
+    /// The recovery's volume epoch. The segment must promise to reject all older ones.
     pub volume_epoch: VolumeEpoch,
 }
 
-/// Segment to recovery: the segment's state at the time that its promise became durable.
+/// A segment's response to `Seal`: its state at the time that its promise to reject older epochs became durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealReport {
     /// The sending segment.
@@ -180,11 +180,13 @@ pub struct SealReport {
     pub volume_epoch: VolumeEpoch,
     /// The newest membership that is durable on the segment.
     pub membership: Arc<Membership>,
-    /// Whether the segment has ever reached its join point, and so counts in quorums.
+    /// Whether the segment has ever caught up after being added to its group, and so counts in quorums.
     pub joined: bool,
-    /// Whether all of the segment's data can be read back from disk. A damaged segment cannot vote.
+    /// Whether all of the segment's data can be read back from disk. A damaged segment does not count in a recovery's
+    /// quorum.
     pub clean: bool,
-    /// The history that is durable on the segment. The following positions are relative to it.
+    /// The truncation history that is durable on the segment. The LSNs in this report exclude the records that it
+    /// truncates.
     pub history: Arc<TruncationHistory>,
     /// The last record up to which the segment has all records durably, without a gap.
     pub scl: Lsn,
@@ -192,16 +194,17 @@ pub struct SealReport {
     pub persisted_vdl: Lsn,
     /// The read floor that the segment has persisted.
     pub read_floor: Lsn,
-    /// The last linked record at or below `persisted_vdl`, from which `chain` continues.
+    /// The last record of the segment's gapless chain at or below `persisted_vdl`. `chain` continues from it.
     pub chain_base: Lsn,
-    /// The linked records above `persisted_vdl`, in ascending order. If there are any, the last is `scl`.
+    /// The records of the segment's gapless chain above `persisted_vdl`, in ascending order. If there are any, the last
+    /// is `scl`.
     pub chain: Vec<LsnRun>,
     /// The records in `chain` that end a mini-transaction, in ascending order.
     pub cpls: Vec<Lsn>,
 }
 
-/// Recovery or writer to segment: replace the truncation history with this one, and promise the epoch. The response is
-/// `HistoryWritten` once that is durable, or `Rejected`.
+/// A request from a recovery or the writer that a segment replace its truncation history and promise the epoch. The
+/// response is `HistoryWritten` once that is durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteHistory {
     /// The destination segment.
@@ -210,12 +213,14 @@ pub struct WriteHistory {
     pub request: RequestId,
     /// The epoch of the recovery or writer that sends it.
     pub volume_epoch: VolumeEpoch,
-    /// The history. Its own epoch may be older than `volume_epoch` when a recovery installs its base history, either to
-    /// update the segment or to roll back the history of a recovery that never completed.
+    /// The truncation history to store. Its epoch may be older than `volume_epoch`: a recovery first installs the
+    /// history that it started from, either to update the segment or to roll back the history of a recovery that never
+    /// completed.
     pub history: Arc<TruncationHistory>,
 }
 
-/// Segment to recovery or writer: reports the history that is now durable, and the SCL under it.
+/// A segment's response to `WriteHistory`. It reports the truncation history that is now durable, and the resulting
+/// SCL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryWritten {
     /// The sending segment.
@@ -226,12 +231,12 @@ pub struct HistoryWritten {
     pub volume_epoch: VolumeEpoch,
     /// The epoch of the history that is durable on the segment.
     pub history_epoch: VolumeEpoch,
-    /// The segment's SCL under that history. It may have decreased.
+    /// The segment's SCL after applying the truncation history. It may have decreased.
     pub scl: Lsn,
 }
 
-/// Writer to segment: install this membership if it is newer. The response is `MembershipWritten` once it is durable,
-/// or `Rejected`.
+/// The writer's request that a segment install this membership if it is newer. The response is `MembershipWritten` once
+/// it is durable, or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteMembership {
     /// The destination segment.
@@ -244,7 +249,7 @@ pub struct WriteMembership {
     pub membership: Arc<Membership>,
 }
 
-/// Segment to writer: reports the membership that is now durable.
+/// A segment's response to `WriteMembership`. It reports the membership that is now durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MembershipWritten {
     /// The sending segment.
@@ -255,8 +260,8 @@ pub struct MembershipWritten {
     pub membership_epoch: MembershipEpoch,
 }
 
-/// Writer to node: durably create an empty segment, before it is recorded in the metadata store. Creating an existing
-/// segment changes nothing. The response is `Status` or `Rejected`.
+/// The writer's request that a node durably create an empty segment, before the segment is recorded in the metadata
+/// store. Creating an existing segment changes nothing. The response is `Status` or `Rejected`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateSegment {
     /// The segment to create.
@@ -275,7 +280,8 @@ pub struct CreateSegment {
     pub membership: Arc<Membership>,
 }
 
-/// Recovery to segment: requests the linked records in an LSN range. The response is `Records` or `Rejected`.
+/// A request for a segment's records in an LSN range, up to its SCL. It is sent by a recovery or a log follower. The
+/// response is `Records` or `Rejected`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchRecords {
     /// The destination segment.
@@ -292,7 +298,7 @@ pub struct FetchRecords {
     pub max_bytes: u32,
 }
 
-/// Segment to recovery: the records at the start of the requested range.
+/// A segment's response to `FetchRecords`: the records at the start of the requested range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
     /// The sending segment.
@@ -303,16 +309,18 @@ pub struct Records {
     pub batch: Option<RecordBatch>,
 }
 
-/// On whose behalf missing records, or pages that replace them, are sent to a segment.
+/// The kind of sender that supplies a segment with missing records, or with pages that replace them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FillSource {
-    /// A recovery that copies records to a write quorum before it writes its history.
+    /// The sender is a recovery, which copies records to a write quorum before it writes its truncation history.
     Recovery,
-    /// A peer that closes a gap (gossip). As for an append, the segment must have the epoch's history.
+    /// The sender is a peer segment that closes a gap (gossip). As for an append, the receiver must have the epoch's
+    /// truncation history.
     Peer,
 }
 
-/// Recovery or peer to segment: records that the segment is missing. The response is the same as for `Append`.
+/// A message from a recovery or a peer with records that a segment is missing. The response is the same as for
+/// `Append`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fill {
     /// The destination segment.
@@ -321,8 +329,8 @@ pub struct Fill {
     pub epochs: Epochs,
     /// Whether a recovery or a peer sent the records.
     pub source: FillSource,
-    /// From a recovery, the highest VDL that any segment has persisted, which no recovery can truncate. A full log may
-    /// need it to free space for the records. Zero from a peer.
+    /// If the sender is a recovery, the highest VDL that any segment has persisted, and otherwise zero. No recovery can
+    /// truncate below it, so a segment with a full log can use it to free space for these records.
     pub vdl: Lsn,
     /// The last record of the group at or below `vdl`.
     pub pg_tail: Lsn,
@@ -337,7 +345,7 @@ impl Fill {
     }
 }
 
-/// Segment to peer: requests the records above the sender's SCL, up to the end of its gap. The response is `Fill`.
+/// A segment's request to a peer for the records that it is missing above its SCL. The response is `GapFill`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GapRequest {
     /// The destination peer.
@@ -352,8 +360,8 @@ pub struct GapRequest {
     pub upto: Lsn,
 }
 
-/// Segment to peer: requests the next pages of a transfer. The response is `Images`, with the next pages, or with the
-/// first pages as of a later LSN if the earlier one can no longer be served.
+/// A segment's request to a peer for the next pages of a page transfer. The response is `Images`. If the peer can no
+/// longer serve the requested LSN, it restarts from the first page as of a later LSN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageRequest {
     /// The destination peer.
@@ -364,10 +372,10 @@ pub struct ImageRequest {
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers.
     pub source: FillSource,
-    /// The VDL as of which to send the pages, as offered by the peer. With zero, the peer chooses one and starts at the
-    /// first page.
+    /// The VDL as of which to send the pages, as offered by the peer. If it is zero, the peer chooses one and starts at
+    /// the first page.
     pub at: Lsn,
-    /// The group's last record at or below `at`, as offered by the peer.
+    /// The group's last record at or below `read_point`, as offered by the peer.
     pub pg_tail: Lsn,
     /// Only pages with a record above this LSN are requested.
     pub above: Lsn,
@@ -375,8 +383,8 @@ pub struct ImageRequest {
     pub first_page: PageId,
 }
 
-/// Peer to segment: whole pages that replace records which the peer's log no longer has. The first message responds to
-/// a `GapRequest`, and the others to an `ImageRequest`.
+/// A message with whole pages, which a peer sends instead of records that its log no longer has. The first message of a
+/// transfer responds to a `GapRequest`, and the others to an `ImageRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Images {
     /// The destination segment.
@@ -387,15 +395,16 @@ pub struct Images {
     pub epochs: Epochs,
     /// Whether the transfer is for a recovery or between peers. A recovery relays the requests and responses.
     pub source: FillSource,
-    /// The pages are as of this VDL.
+    /// The VDL as of which the pages are sent.
     pub at: Lsn,
-    /// The last record of the group at or below `at`.
+    /// The last record of the group at or below `read_point`.
     pub pg_tail: Lsn,
     /// Pages without a record above this LSN are omitted. The requester must already have images of them.
     pub above: Lsn,
     /// The start of the page range that this message covers.
     pub first_page: PageId,
-    /// The end of that range, exclusive, at which the transfer continues. `None` if these are the last pages.
+    /// The exclusive end of the page range that this message covers, at which the transfer continues. `None` if these
+    /// are the last pages.
     pub next_page: Option<PageId>,
     /// The page images.
     pub images: PageImages,
@@ -426,7 +435,7 @@ pub struct Status {
     pub membership_epoch: MembershipEpoch,
     /// The segment's SCL.
     pub scl: Lsn,
-    /// The highest record received, whether linked or not.
+    /// The LSN of the highest record received, whether or not there is a gap below it.
     pub highest_received: Lsn,
     /// The highest VDL that the segment has persisted.
     pub persisted_vdl: Lsn,
@@ -443,61 +452,61 @@ pub struct Status {
 /// A message of the storage protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// See [`Append`].
+    /// Records for a segment to store. See [`Append`].
     Append(Append),
-    /// See [`AppendAck`].
+    /// A segment's acknowledgement of durable records. See [`AppendAck`].
     AppendAck(AppendAck),
-    /// See [`Rejected`].
+    /// A segment's rejection of a request. See [`Rejected`].
     Rejected(Rejected),
-    /// See [`ReadPage`].
+    /// A request for one page. See [`ReadPage`].
     ReadPage(ReadPage),
-    /// See [`PageReply`].
+    /// The response with one page. See [`PageReply`].
     PageReply(PageReply),
-    /// See [`Seal`].
+    /// A recovery's request to fence older writers. See [`Seal`].
     Seal(Seal),
-    /// See [`SealReport`].
+    /// A segment's report to a recovery. See [`SealReport`].
     SealReport(Box<SealReport>),
-    /// See [`WriteHistory`].
+    /// A request to store a truncation history. See [`WriteHistory`].
     WriteHistory(WriteHistory),
-    /// See [`HistoryWritten`].
+    /// The confirmation that a truncation history is durable. See [`HistoryWritten`].
     HistoryWritten(HistoryWritten),
-    /// See [`WriteMembership`].
+    /// A request to store a membership. See [`WriteMembership`].
     WriteMembership(WriteMembership),
-    /// See [`MembershipWritten`].
+    /// The confirmation that a membership is durable. See [`MembershipWritten`].
     MembershipWritten(MembershipWritten),
-    /// See [`CreateSegment`].
+    /// A request to create an empty segment. See [`CreateSegment`].
     CreateSegment(Box<CreateSegment>),
-    /// See [`FetchRecords`].
+    /// A request for the records in an LSN range. See [`FetchRecords`].
     FetchRecords(FetchRecords),
-    /// See [`Records`].
+    /// The response with the requested records. See [`Records`].
     Records(Records),
-    /// See [`Fill`].
+    /// Records that a segment is missing. See [`GapFill`].
     Fill(Fill),
-    /// See [`GapRequest`].
+    /// A segment's request to a peer for missing records. See [`GapRequest`].
     GapRequest(GapRequest),
-    /// See [`StatusRequest`].
+    /// A request for a segment's status. See [`StatusRequest`].
     StatusRequest(StatusRequest),
-    /// See [`Status`].
+    /// A segment's epochs and log positions. See [`Status`].
     Status(Status),
-    /// See [`ImageRequest`].
+    /// A request for the next pages of a page transfer. See [`ImageRequest`].
     ImageRequest(ImageRequest),
-    /// See [`Images`].
+    /// The pages of a page transfer. See [`Images`].
     Images(Images),
-    /// See [`ReadRange`].
+    /// A request for several adjacent pages. See [`ReadRange`].
     ReadRange(ReadRange),
-    /// See [`RangeReply`].
+    /// The response with several pages. See [`RangeReply`].
     RangeReply(RangeReply),
-    /// See [`PackedAppend`].
+    /// Compressed records for a segment to store. See [`CompressedAppend`].
     PackedAppend(Box<PackedAppend>),
-    /// See [`SegmentLookup`].
+    /// A query of which segment of a group a node stores. See [`SegmentLookup`].
     SegmentLookup(SegmentLookup),
-    /// See [`SegmentLookupReply`].
+    /// A node's response to a segment lookup. See [`SegmentLookupReply`].
     SegmentLookupReply(Box<SegmentLookupReply>),
 }
 
 impl Message {
-    /// Whether the message is addressed to a segment, which must respond, if only with a rejection. Responses are never
-    /// responded to, or two nodes that do not know each other's segments would loop forever.
+    /// Whether the message is a request to a segment, which must respond, if only with a rejection. A response never
+    /// gets a response, or two nodes that do not know each other's segments would exchange rejections forever.
     pub fn is_to_segment(&self) -> bool {
         !matches!(
             self,

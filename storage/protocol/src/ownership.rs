@@ -6,7 +6,7 @@
 //! earlier owners still upload. An owner counts an object as archived only if the record is still unsealed after the
 //! upload, so its successor's listing includes that object.
 //!
-//! A writer whose history may not continue the folder's starts a new folder, and records its departure in the old one.
+//! A writer whose log may not continue the folder's switches to a new folder, and records the switch in the old one.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,13 +15,16 @@ use redoubt_page::{Lsn, VolumeEpoch};
 
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// How many writer tokens a claim retains, and how many fences that invalidate nothing an owner record retains.
+/// The maximum number of old entries that are retained in two lists: the writer IDs of an archive claim, and the fences
+/// of an owner record that no longer invalidate any object.
 const MAX_RETAINED: usize = 32;
 
-/// The physical location of a cluster. Unlike the cluster's files, it is not carried over when the cluster is copied.
+/// The physical location of a cluster. Unlike the cluster's files, it changes when the cluster is copied, so it tells a
+/// copy from the original.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHome {
-    /// Identifies the data directory within its file system, or a cluster on several machines.
+    /// An ID of the data directory within its file system. For a cluster on several machines, it is an ID of the
+    /// cluster.
     pub id: u64,
     /// A hash of the directory's path.
     pub path: u64,
@@ -30,19 +33,21 @@ pub struct ClusterHome {
 }
 
 impl ClusterHome {
-    /// Whether both describe the same cluster. A rename changes the path and a reboot may change the device, but a
-    /// snapshot mounted next to its original changes both.
+    /// Whether two locations belong to the same cluster. A rename changes the path and a reboot may change the device,
+    /// so one of them may differ. A file system snapshot mounted next to its original changes both.
     pub fn is_same(&self, other: &Self) -> bool {
         self.id == other.id && (self.path == other.path || self.device == other.device)
     }
 }
 
-/// Why a cluster that shares a folder's history has stopped using that folder.
+/// The reason why a cluster has stopped using an archive folder and switched to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Departure {
-    /// The cluster was copied or moved, or its settings changed. An owner that is still running clears this.
+    /// The cluster was copied or moved, or its settings changed. If the folder's original owner is still running, it
+    /// clears this reason.
     Moved,
-    /// The cluster had as valid a claim as the owner. Only an operator can determine which of the two is the primary.
+    /// Both this cluster and the folder's owner had a valid claim to the folder. Only an operator can determine which
+    /// of the two is the primary.
     Rival,
 }
 
@@ -53,15 +58,16 @@ pub struct ArchiveClaim {
     pub folder: u64,
     /// The epoch of the newest writer that has tried to take over the folder.
     pub epoch: VolumeEpoch,
-    /// Where that writer ran. Format 3 did not record this.
+    /// The location of the newest writer that has tried to take over the folder. Archive format 3 did not record this.
     pub home: Option<ClusterHome>,
-    /// The tokens of this cluster's most recent writers.
+    /// The random IDs of this cluster's most recent writers.
     pub tokens: Vec<u64>,
-    /// A former folder in which the departure has not been recorded yet.
+    /// The cluster's previous archive folder and the reason for leaving it, if the switch has not been recorded in that
+    /// folder yet.
     pub pending_departure: Option<(u64, Departure)>,
 }
 
-/// Identifies one run of a writer to the archive.
+/// The identity of one run of a writer, as recorded in the archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchiveWriter {
     /// A random ID. Copies of a volume use the same epochs, so the epoch alone does not identify a writer.
@@ -72,21 +78,25 @@ pub struct ArchiveWriter {
     pub home: ClusterHome,
 }
 
-/// The record in a folder that identifies its owner. The default value represents a folder without a record.
+/// The record in an archive folder that identifies the writer that owns it. The default value represents a folder
+/// without a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnerRecord {
     /// The writer that may add objects.
     pub owner: Option<ArchiveWriter>,
-    /// The token of a writer that is taking over the folder.
+    /// The ID of a writer that is taking over the folder. While it is set, the current owner's uploads do not count.
     pub sealed_by: Option<u64>,
-    /// Pairs of an epoch and an LSN. A log object of a lower epoch that ends above the LSN is invalid.
+    /// The limits that invalidate late uploads by former owners, as pairs of an epoch and an LSN. A log object of a
+    /// lower epoch that ends above the LSN is invalid.
     pub fences: Vec<(VolumeEpoch, Lsn)>,
-    /// Set if the primary may have continued in another folder.
+    /// Why a cluster has switched from this folder to another one, if any has. The primary's log may then continue in
+    /// the other folder.
     pub departure: Option<Departure>,
 }
 
 impl OwnerRecord {
-    /// Whether a log object that ends at `upto` was uploaded after its writer had lost the folder.
+    /// Whether a log object that ends at `upto` is invalid, because it was uploaded after its writer had lost ownership
+    /// of the folder.
     pub fn is_fenced_off(&self, epoch: VolumeEpoch, upto: Lsn) -> bool {
         self.fences.iter().any(|(from, end)| epoch < *from && upto > *end)
     }
@@ -99,7 +109,7 @@ impl OwnerRecord {
     }
 }
 
-/// Whether a folder's log is a prefix of the volume's.
+/// Whether the log in an archive folder is a prefix of the volume's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lineage {
     /// The folder's log is not a prefix of the volume's.
@@ -111,27 +121,28 @@ pub enum Lineage {
     Proven,
 }
 
-/// A summary of the valid (not fenced off) objects in a folder.
+/// A summary of the valid objects in an archive folder. It excludes late uploads by former owners.
 #[derive(Clone, Copy, Debug)]
 pub struct FolderListing {
     /// The highest epoch among the objects, or `None` if there are none.
     pub newest_epoch: Option<VolumeEpoch>,
     /// The highest LSN among the objects.
     pub end: Lsn,
-    /// How the objects relate to the volume's log.
+    /// Whether the objects form a prefix of the volume's log.
     pub lineage: Lineage,
-    /// Whether the folder also contains objects that are fenced off.
+    /// Whether the folder also contains invalid objects, which former owners uploaded too late.
     pub has_fenced_objects: bool,
 }
 
-/// The driver's next step. Each write is conditional on the value that the driver last read or wrote there.
+/// The driver's next step in taking ownership of an archive folder. Each write is conditional on the value that the
+/// driver last read or wrote there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnershipStep {
-    /// Read the claim, and call [`OwnershipCore::on_claim`].
+    /// Read the cluster's archive claim from the metadata store, and call [`OwnershipCore::on_claim`].
     ReadClaim,
-    /// Write the claim, and call [`OwnershipCore::on_claim`] with it.
+    /// Write this archive claim to the metadata store, and call [`OwnershipCore::on_claim`] with it.
     WriteClaim(ArchiveClaim),
-    /// Read the records of all folders, and call [`OwnershipCore::on_folders`].
+    /// Read the owner records of all archive folders, and call [`OwnershipCore::on_folders`].
     Search,
     /// Read a folder's record, and call [`OwnershipCore::on_record`].
     ReadRecord(u64),
@@ -139,19 +150,19 @@ pub enum OwnershipStep {
     WriteRecord(u64, OwnerRecord),
     /// List the folder, and call [`OwnershipCore::on_listing`].
     List {
-        /// The folder whose record was read last.
+        /// The folder to list. It is the one whose owner record was read last.
         folder: u64,
         /// Whether the folder's last records must be compared with the volume's.
         needs_proof: bool,
     },
-    /// This writer owns the folder, whose contents are as last listed.
+    /// This writer now owns the folder with this ID. The last listing shows the folder's contents.
     Owned(u64),
     /// The volume has a newer writer.
     Deposed(VolumeEpoch),
 }
 
-/// One attempt to take ownership of a folder. After a conflict or a failure of either store, the driver starts a new
-/// attempt.
+/// The state machine for one attempt to take ownership of an archive folder. After a conflict, or a failure of the
+/// metadata store or the object store, the driver starts a new attempt.
 #[derive(Debug)]
 pub struct OwnershipCore {
     writer: ArchiveWriter,
@@ -188,7 +199,7 @@ impl OwnershipCore {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Supplies the claim that the metadata store contains.
+    /// Supplies the cluster's archive claim (its record of which folder it uses), as read from the metadata store.
     pub fn on_claim(&mut self, claim: Option<ArchiveClaim>) {
         self.claim = claim.map_or(ClaimState::Absent, ClaimState::Known);
     }
@@ -219,8 +230,8 @@ impl OwnershipCore {
         self.listing = Some(listing);
     }
 
-    /// Whether an object counts as archived. Both inputs must be read after the upload: the owner record, and whether
-    /// the store still has the previous object, which it lacks if it was rolled back.
+    /// Whether an uploaded object counts as archived. Both inputs must be read after the upload: the owner record, and
+    /// whether the object store still has the previous object. A store that was rolled back lacks that object.
     pub fn confirms_upload(&self, record: &OwnerRecord, has_previous_object: bool) -> bool {
         record.owner == Some(self.writer)
             && (record.sealed_by.is_none() || self.bugs.has(InjectedBug::ArchiveSealIgnored))
@@ -311,8 +322,8 @@ impl OwnershipCore {
         OwnershipStep::WriteRecord(folder, next)
     }
 
-    /// Moves to a new folder. The claim is changed first. That fails for a deposed writer, which would mistake its
-    /// successor for an unknown owner.
+    /// Switches the cluster to a new archive folder, starting with the claim in the metadata store. That write fails
+    /// for a deposed writer, which would otherwise mistake its successor for an unknown owner.
     fn leave_folder(&self, claim: &ArchiveClaim, departure: Departure) -> OwnershipStep {
         OwnershipStep::WriteClaim(ArchiveClaim {
             // Another copy of the cluster may already have taken this attempt's first new folder.

@@ -8,11 +8,11 @@ use redoubt_page::Lsn;
 
 use crate::ids::SegmentId;
 
-/// The maximum number of distinct segments in two expressions that are compared. A protection group has six, or eight
-/// during two nested replacements.
+/// The maximum number of distinct segments in two quorum expressions that are checked for overlap. A protection group
+/// has six, or eight during two nested replacements.
 pub const MAX_QUORUM_SEGMENTS: usize = 16;
 
-/// The maximum nesting depth of **and** and **or**.
+/// The maximum nesting depth of `And` and `Or` in a quorum expression.
 pub const MAX_QUORUM_DEPTH: usize = 6;
 
 /// The maximum total number of terms in an expression. Three nested replacements in a group with full and tail segments
@@ -22,29 +22,29 @@ pub const MAX_QUORUM_TERMS: usize = 128;
 /// A quorum expression: a condition on a set of segments, such as those that have acknowledged a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuorumSet {
-    /// Met if the set contains at least `k` of `segments`.
+    /// Satisfied by a set that contains at least `min_count` of `segments`.
     AtLeast {
         /// The number of segments needed, from 1 to `segments.len()`.
         k: u8,
         /// The segments that count, without duplicates.
         segments: Vec<SegmentId>,
     },
-    /// Met if every term is met.
+    /// Satisfied if every term is satisfied.
     And(Vec<QuorumSet>),
-    /// Met if any term is met.
+    /// Satisfied if any term is satisfied.
     Or(Vec<QuorumSet>),
 }
 
 /// Why an expression, or a pair of them, cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// `k` is zero or above the number of segments.
+    /// The required number of segments is zero, or more than there are.
     #[error("a quorum count is zero or above the number of its segments")]
     ImpossibleCount,
     /// A segment appears twice in one `AtLeast`.
     #[error("a quorum names a segment twice")]
     DuplicateSegment,
-    /// An **and** or **or** has no terms.
+    /// An `And` or `Or` has no terms.
     #[error("a quorum has no terms")]
     NoTerms,
     /// The expression is nested deeper than `MAX_QUORUM_DEPTH`.
@@ -76,7 +76,7 @@ impl QuorumSet {
         QuorumSet::AtLeast { k, segments: of.to_vec() }
     }
 
-    /// Whether the segments for which `has` is true meet this expression.
+    /// Whether the segments for which `has` is true satisfy this quorum expression.
     pub fn is_met(&self, has: impl Fn(SegmentId) -> bool) -> bool {
         self.met_by(&has)
     }
@@ -228,8 +228,8 @@ pub fn overlaps(first: &QuorumSet, second: &QuorumSet, uncounted: &[SegmentId]) 
     Ok(true)
 }
 
-/// A fast overlap check for the common memberships, without a search. A recovery decodes one membership for every
-/// segment.
+/// Whether two quorum expressions provably overlap by their counts alone. This is a fast path for the common
+/// memberships, because a recovery decodes and checks one membership for every segment.
 fn overlap_by_counts(first: &QuorumSet, second: &QuorumSet) -> bool {
     match (first, second) {
         (QuorumSet::AtLeast { k, segments }, QuorumSet::AtLeast { k: other_k, segments: other }) => {

@@ -9,16 +9,19 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 
 /// The number of latency samples retained per node.
 const SAMPLES: usize = 32;
-/// A node's latency is the minimum of this many recent samples, so one slow response is ignored but one fast response
-/// counts.
+/// The number of recent samples whose minimum is taken as a node's latency. One slow response is thus ignored, but one
+/// fast response counts.
 const RECENT_SAMPLES: usize = 3;
-/// A response that was queued behind more pages than this measures the node's throughput, not its latency.
+/// The longest queue, in pages, at which a response time still measures the node's latency. With a longer queue it
+/// measures throughput.
 const SHORT_QUEUE_PAGES: u64 = 16;
-/// A request without a response for this long is treated as having completed at that time.
+/// How long a read request may stay without a response before it is considered lost. It is then counted as a response
+/// with this latency.
 const LOST_AFTER_US: u64 = 2_000_000;
-/// One read in this many is also sent to the least recently used node.
+/// One read in this many is duplicated to the least recently used node, to measure that node's latency.
 const PROBE_INTERVAL: u64 = 128;
-/// One read in this many is also sent to a node that was recently much faster than the chosen one.
+/// One read in this many is duplicated to a node that was recently much faster than the chosen one, to check whether it
+/// still is.
 const EAGER_PROBE_INTERVAL: u64 = 8;
 
 /// Balances page reads across nodes, by their latency and queue length.
@@ -34,7 +37,7 @@ pub struct ReadBalancer {
 struct NodeStats {
     /// Recent latencies, newest first.
     latencies_us: VecDeque<u64>,
-    /// The time per page in a long queue.
+    /// The average time that the node takes per page when its queue is long.
     page_us: u64,
     queued_pages: u64,
     /// When the node last responded, or when its queue last became non-empty.
@@ -66,7 +69,8 @@ impl NodeStats {
     }
 }
 
-/// Whether a latency difference is more than noise. Noise must not move a stripe away from the node that has cached it.
+/// Whether one latency exceeds another by more than noise. Noise must not move the reads of a page range away from the
+/// node that has cached it.
 fn is_much_slower(us: u64, than_us: u64) -> bool {
     us > than_us + than_us / 2 + 100
 }
@@ -107,7 +111,7 @@ impl ReadBalancer {
 
     /// Records a request. Request IDs must be ascending. Returns how long to wait before hedging to another node.
     pub fn on_request(&mut self, request: RequestId, node: NodeId, pages: u64, now_us: u64) -> u64 {
-        /// A queue may take this many times longer than usual.
+        /// The factor by which a node's queue may take longer than usual before a read is hedged.
         const QUEUE_SLACK: u64 = 8;
         /// The minimum time allowed per queued page, which is about one disk read.
         const DISK_PAGE_US: u64 = 100;

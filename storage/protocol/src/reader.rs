@@ -58,7 +58,7 @@ pub struct ReaderCore {
 }
 
 impl ReaderCore {
-    /// Creates a reader at a consistency point that the writer has granted.
+    /// Creates the state of a reader that starts at `applied`, a consistency point assigned by the writer.
     pub fn new(applied: Lsn) -> Self {
         Self { applied, ..Self::default() }
     }
@@ -104,7 +104,7 @@ impl ReaderCore {
         Ok(AcceptedRecords { records, bugs: self.bugs })
     }
 
-    /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied`].
+    /// Registers a page that is about to be fetched, as of the current or a later [`ReaderCore::applied_lsn`].
     pub fn begin_fetch(&mut self, page: PageId) {
         self.loading.entry(page).or_default();
     }

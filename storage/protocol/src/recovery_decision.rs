@@ -15,12 +15,12 @@ use crate::ids::SegmentId;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::SealReport;
 
-/// The seal reports of one protection group.
+/// The reports that one protection group's segments sent when a recovery sealed them.
 #[derive(Clone, Debug)]
 pub struct GroupReports {
     /// The membership that the recovery uses.
     pub membership: Arc<Membership>,
-    /// At most one report per segment, all with the recovery's epoch.
+    /// The segments' reports. There is at most one per segment, and all have the recovery's epoch.
     pub reports: Vec<SealReport>,
 }
 
@@ -31,17 +31,19 @@ pub struct RecoveryDecision {
     pub vcl: Lsn,
     /// The highest consistency point at or below VCL.
     pub vdl: Lsn,
-    /// The history under which the reports are interpreted, and which the new history extends.
+    /// The truncation history that the recovery starts from. It is applied to the reports, and the new history extends
+    /// it.
     pub base_history: Arc<TruncationHistory>,
-    /// The history to write: the base history, plus every LSN above VDL that any writer could have allocated.
+    /// The new truncation history: the one that the recovery started from, plus every LSN above VDL that any writer
+    /// could have allocated.
     pub history: Arc<TruncationHistory>,
     /// The highest read floor that any segment persisted. No lower read point can be served.
     pub read_floor: Lsn,
     /// For each protection group, its last record at or below VDL.
     pub tails: Vec<Lsn>,
-    /// The highest VDL that any segment persisted. A writer has seen everything up to it acknowledged, so it stays
-    /// durable whatever happens to this recovery. In contrast, `vdl` is only certain once the copies are on write
-    /// quorums.
+    /// The highest VDL that any segment persisted. Everything up to it was acknowledged to a writer, so it stays
+    /// durable even if this recovery fails. In contrast, `vdl` is only certain once the recovery has copied the records
+    /// to write quorums.
     pub persisted_vdl: Lsn,
     /// For each protection group, its last record at or below `persisted_vdl`.
     pub persisted_tails: Vec<Lsn>,
@@ -50,7 +52,7 @@ pub struct RecoveryDecision {
 /// Why no recovery decision can be made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecisionError {
-    /// Too few undamaged voters of this group have reported.
+    /// Too few of this group's undamaged, caught-up segments have reported.
     #[error("protection group {0} has too few clean reports")]
     TooFewReports(PgId),
     /// A segment has a newer membership than the recovery's. `MembershipCore` makes the recovery adopt it.
@@ -59,20 +61,22 @@ pub enum DecisionError {
     /// The reports contradict each other or themselves, so nothing may be written based on them.
     #[error("the reports of protection group {0} contradict each other")]
     Contradiction(PgId),
-    /// The nodes store different groups than the recovery started with. It must restart with a new survey.
+    /// The nodes store different protection groups than the recovery started with. It must query the layout again and
+    /// restart.
     #[error("the storage nodes hold other protection groups than recovery started with")]
     OtherGroups,
 }
 
-/// The quorum of group 0 that must have promised the epoch before a decision.
+/// The quorum of group 0 that must have been sealed (promised to reject older epochs) before a recovery decides on the
+/// end of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequiredPromises {
     WriteQuorum,
-    /// A read quorum, which is enough for early reads (rule 28).
+    /// A read quorum, which is enough to serve page reads before the recovery is complete (rule 28).
     ReadQuorum,
 }
 
-/// A voter's report, with its SCL under the base history.
+/// The report of a segment that counts in the recovery's quorum, with its SCL after earlier truncations are applied.
 #[derive(Clone, Debug)]
 struct VoterReport<'a> {
     report: &'a SealReport,
@@ -141,7 +145,8 @@ fn with_pg_ids(groups: &[GroupReports]) -> impl Iterator<Item = (PgId, &GroupRep
     (0_u32..).map(PgId::new).zip(groups)
 }
 
-/// The reports that count: those of members that have reached their join point and can read back their data.
+/// The reports that count in a recovery's quorum: those of members that have caught up since joining and can read back
+/// their data.
 pub(crate) fn voters(group: &GroupReports, bugs: BugInjection) -> impl Iterator<Item = &SealReport> {
     let is_member = |r: &&SealReport| group.membership.member(r.from.segment).is_some();
     let joined = move |r: &&SealReport| r.joined || bugs.has(InjectedBug::JoinerCountsEarly);
@@ -149,14 +154,14 @@ pub(crate) fn voters(group: &GroupReports, bugs: BugInjection) -> impl Iterator<
 }
 
 impl SealReport {
-    /// Whether the segment can read back what it reports: it is neither damaged nor retired.
+    /// Whether the segment can read back the data that it reports: it is neither damaged nor removed from its group.
     pub fn is_healthy(&self) -> bool {
         self.clean && self.membership.member(self.from.segment).is_some()
     }
 }
 
-/// Checks that enough of a group's segments have reported: a read quorum of voters. Group 0 also needs promises from a
-/// write quorum, so that two recoveries cannot both pass (step 2).
+/// Checks that a read quorum of a group's undamaged, caught-up segments has reported. Group 0 must also be sealed on a
+/// write quorum, so that two recoveries cannot both pass this check (step 2).
 fn check_group(
     pg: PgId,
     group: &GroupReports,
@@ -181,9 +186,11 @@ fn check_group(
     if enough { Ok(()) } else { Err(DecisionError::TooFewReports(pg)) }
 }
 
-/// Chooses the base history (step 6): the one whose epoch is the minimum, over all groups, of each group's highest
-/// history epoch. A newer one was written by a recovery that never completed, because completion needs a write quorum
-/// of every group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
+/// Chooses the truncation history that the recovery starts from (step 6). It finds each group's highest history epoch,
+/// and takes the history with the lowest of those epochs.
+///
+/// A newer history was written by a recovery that never completed, because completion needs a write quorum of every
+/// group. Its range must be ignored, or it would truncate records acknowledged to a later writer (rule 10).
 fn base_history(groups: &[GroupReports], epoch: VolumeEpoch, bugs: BugInjection) -> Arc<TruncationHistory> {
     let highest = |g: &GroupReports| voters(g, bugs).map(|r| r.history.epoch()).max();
     // Ignore an empty last group, because writers may have opened the volume without it.
@@ -221,8 +228,8 @@ fn merged_history<'a>(
 }
 
 /// Chooses the report that represents a group (step 3): the one with the **highest** SCL. Every acknowledged record is
-/// on a write quorum, which intersects these voters, so the highest SCL covers them all. A lower one would lose
-/// acknowledged commits (rule 9).
+/// on a write quorum, which intersects the reporting segments, so the highest SCL covers them all. A lower one would
+/// lose acknowledged commits (rule 9).
 fn best_report<'a>(
     pg: PgId,
     group: &'a GroupReports,
@@ -251,8 +258,9 @@ fn is_report_consistent(report: &SealReport) -> bool {
     runs_link && starts && cpls_inside && base_below && ends == report.scl
 }
 
-/// A report's SCL under the base history, which may be newer than the segment's own. Its records from the first
-/// truncated one on do not count. Returns `None` if even its chain base is truncated.
+/// A report's SCL after applying the truncation history `base`, which may be newer than the segment's. The first
+/// truncated record and all later ones do not count. Returns `None` if the truncation reaches below the records that
+/// the report lists.
 pub(crate) fn live_scl(report: &SealReport, base: &TruncationHistory) -> Option<Lsn> {
     if base.is_truncated(report.chain_base) {
         return None;

@@ -11,10 +11,10 @@ pub const DISK_FULL_NOTICE: RequestId = RequestId::new(1 << 59);
 /// The request ID of an unsolicited rejection that reports a nearly full disk, so that the writer keeps few records in
 /// flight.
 pub const DISK_LOW_NOTICE: RequestId = RequestId::new(1 << 55);
-/// The ID of a status request that also lets the node use its disk reserve, because records that free space are
-/// waiting.
+/// The ID of a status request that permits the node to use its reserved disk space. The writer sends it when records
+/// that would free space are waiting.
 pub const USE_RESERVE_REQUEST: RequestId = RequestId::new(1 << 55 | 1);
-/// How long one such request keeps the disk reserve open.
+/// How long a node may use its reserved disk space after the writer has requested that.
 pub const USE_RESERVE_DURATION: core::time::Duration = core::time::Duration::from_secs(3);
 
 /// Why a segment rejects a request.
@@ -26,7 +26,7 @@ pub enum RejectReason {
         /// The newest epoch that the segment has promised.
         current: VolumeEpoch,
     },
-    /// The history of the request's epoch is not durable on the segment yet, and must be written first.
+    /// The segment does not have the truncation history of the request's epoch yet. The requester must write it first.
     #[error("the history of this volume epoch is not installed; that of epoch {installed} is")]
     NeedHistory {
         /// The epoch of the history that is durable on the segment.
@@ -84,10 +84,11 @@ pub enum RejectReason {
         /// The highest LSN that has been garbage-collected.
         floor: Lsn,
     },
-    /// A tail segment has trimmed the requested data, and has no pages to offer instead.
+    /// The segment is a tail segment that has dropped the requested records, and has no pages to offer instead.
     #[error("a tail segment keeps no pages")]
     NoPages,
-    /// The history truncates records that this segment no longer tracks individually, so the segment must be rebuilt.
+    /// The truncation history removes records that this segment no longer tracks individually, so the segment must be
+    /// rebuilt.
     #[error("the history truncates records at or below {linked}, which can no longer be undone here")]
     HistoryTooDeep {
         /// The LSN up to which records are no longer tracked individually.
@@ -95,18 +96,18 @@ pub enum RejectReason {
     },
 }
 
-/// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 mark
-/// responses to writers' and readers' reads, so releases up to 0.5.0 drop it as an unexpected read response.
+/// The request ID of an unsolicited rejection that reports the node's log usage in its low 16 bits. Bits 63 and 60 are
+/// set so that releases up to 0.5.0 mistake it for an unexpected page read response and drop it.
 const LOG_FILL_NOTICE: u64 = 1 << 63 | 1 << 60 | 1 << 55;
 
-/// Creates a notice of how full a node's log is, in thousandths: 0 up to the share that it may fill lazily, and 1000
-/// when there is no space for records.
+/// Creates a notice of how full a node's log is, in thousandths. The value is 0 until the log passes the coalescing
+/// threshold, and 1000 when there is no space for records.
 pub fn log_fill_notice(from: Address, permille: u16) -> Message {
     let request = RequestId::new(LOG_FILL_NOTICE | u64::from(permille));
     Message::Rejected(Rejected { from, request, reason: RejectReason::OutOfSpace })
 }
 
-/// The log usage that a message reports, if it is a [`log_fill_notice`].
+/// The log usage that a message reports, if it is a [`log_usage_notice`].
 pub fn reported_log_fill(message: &Message) -> Option<u16> {
     let Message::Rejected(refused) = message else { return None };
     u16::try_from(refused.request.get() ^ LOG_FILL_NOTICE).ok()

@@ -36,14 +36,14 @@ pub enum ReplacementState {
     Publish(Arc<Membership>),
     /// Pass this to `WriterCore::change_membership`, and connect to its new segments.
     Install(Arc<Membership>),
-    /// Wait until the membership is on a write quorum of both alternatives.
+    /// Wait until the new membership is stored on a write quorum, both with the old segment and with the new one.
     Settling,
-    /// Wait until the joining segment has reached its join point. Its peers send it the data.
+    /// Wait until the joining segment has everything that was durable when it joined. Its peers send it the data.
     Filling,
     /// The replacement is complete, with this membership.
     Done(Arc<Membership>),
-    /// The store's membership differs from the one that this replacement started from, or the replacement was abandoned
-    /// before it was published. Reread the store and start again.
+    /// The replacement is obsolete: the metadata store's membership differs from the one that it started from, or it
+    /// was abandoned before being published. Reread the store and start again.
     Superseded,
 }
 
@@ -70,11 +70,13 @@ pub struct ReplacementCore {
 }
 
 impl ReplacementCore {
-    /// Starts replacing `failed` with a brand-new segment on any node, such as the same node with an empty disk. Its ID
-    /// comes from the metadata store and is never reused. The join point is set here, to the group's current PGCL. From
-    /// now on the writer counts a record as durable only if it also meets the next membership's write quorum. Otherwise
-    /// a record above the join point that reached only the old quorum, before the change is installed, could be missing
-    /// from a later read quorum that includes the joining segment.
+    /// Starts replacing `failed` with a brand-new segment on any node, such as the same node with an empty disk. The
+    /// new segment's ID comes from the metadata store and is never reused.
+    ///
+    /// The new segment's join LSN is set here, to the group's current PGCL. From now on the writer counts a record as
+    /// durable only if it also meets the next membership's write quorum. Otherwise a record above the join LSN could
+    /// reach only the old quorum before the change is installed. A later read quorum that includes the joining segment
+    /// could then miss it.
     ///
     /// # Errors
     /// Fails if the group is already being changed or does not contain `failed`, or if the quorums would not overlap.
@@ -142,7 +144,8 @@ impl ReplacementCore {
         self.joining
     }
 
-    /// The group's durable LSN when the change began. The joining segment counts once it has reached it.
+    /// The group's durable LSN when the change began. The joining segment counts in quorums once it has caught up to
+    /// this LSN.
     pub fn join_point(&self) -> Lsn {
         self.target.member(self.joining).map_or(Lsn::ZERO, |member| member.join_point)
     }

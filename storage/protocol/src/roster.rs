@@ -10,22 +10,22 @@ use redoubt_page::Lsn;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::throttle::Pressure;
 
-/// A reader that has applied nothing for this long no longer slows down writers.
+/// How long a reader may go without applying any record before it stops slowing down writers.
 const PROGRESS_TIMEOUT_MS: u64 = 1000;
 
 /// The oldest page versions and snapshots that an instance may still need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Floors {
-    /// No page is read as of an earlier LSN. This holds back the nodes' log.
+    /// The oldest LSN as of which the instance may still read pages. The nodes must retain their log from there on.
     pub read_point: Lsn,
-    /// No snapshot is older than this. Together with `xmin`, it holds back vacuum.
+    /// The LSN of the oldest snapshot that the instance may still use. Together with `xmin`, it holds back vacuum.
     pub snapshot: Lsn,
     /// Every transaction below this ID has finished as seen by every snapshot.
     pub xmin: u64,
 }
 
 impl Floors {
-    /// The floors that satisfy both: the minimum of each field.
+    /// Combines two sets of horizons by taking the minimum of each field.
     pub fn lowest(self, other: Self) -> Self {
         Self {
             read_point: self.read_point.min(other.read_point),
@@ -48,21 +48,23 @@ struct ReaderEntry {
 pub struct ReaderRoster {
     timeout_ms: u64,
     max_lag_bytes: u64,
-    /// The end of the stream, where the next reader will start.
+    /// The horizons at the end of the replication stream, where the next reader will start.
     head: Floors,
     streamed_bytes: u64,
-    /// The LSNs that some reader has not passed yet, each with the number of bytes streamed before it.
+    /// Byte offsets in the replication stream, used to measure lag. Each entry is an LSN that some reader has not
+    /// passed yet, with the number of bytes streamed before it.
     marks: VecDeque<(Lsn, u64)>,
     readers: BTreeMap<u64, ReaderEntry>,
-    /// For each barrier that is not logged yet, the floors that hold back vacuum until it is.
+    /// The horizons that hold back vacuum after a reader's eviction, one per eviction. Each applies until the barrier
+    /// record that stops the evicted reader is logged.
     unlogged_barriers: VecDeque<Floors>,
-    /// How many of those barriers the driver has been requested to log.
+    /// The number of unlogged barrier records (which stop evicted readers) that the driver has been requested to log.
     requested_barriers: usize,
     bugs: BugInjection,
 }
 
 impl ReaderRoster {
-    /// Creates a roster without readers, for a stream that starts at `head`.
+    /// Creates a registry without readers, for a replication stream that starts at `head`.
     pub fn new(head: Floors, timeout_ms: u64, max_lag_bytes: u64) -> Self {
         let (marks, readers, bugs) = Default::default();
         // Start with one barrier, for readers that this writer does not know about.
@@ -95,7 +97,8 @@ impl ReaderRoster {
             .insert(reader, ReaderEntry { floors: self.head, last_report_ms: now_ms, advanced_ms: None });
     }
 
-    /// Adds a reader of the previous writer. Everything is retained for it until it reports its floors.
+    /// Adds a reader that was following the previous writer. All page versions and snapshots are retained for it until
+    /// it reports which ones it needs.
     pub fn inherit(&mut self, reader: u64, now_ms: u64) {
         self.readers.insert(
             reader,
@@ -103,7 +106,7 @@ impl ReaderRoster {
         );
     }
 
-    /// Whether the reader is in the roster, so that its floors are respected.
+    /// Whether the reader is registered, so that the page versions and snapshots that it needs are retained.
     pub fn contains(&self, reader: u64) -> bool {
         self.readers.contains_key(&reader)
     }
@@ -113,7 +116,7 @@ impl ReaderRoster {
         self.readers.values_mut().for_each(|entry| entry.last_report_ms = now_ms);
     }
 
-    /// Handles a reader's report of its floors.
+    /// Handles a reader's report of the oldest page versions and snapshots that it needs.
     pub fn on_report(&mut self, reader: u64, floors: Floors, now_ms: u64) {
         if let Some(entry) = self.readers.get_mut(&reader) {
             let has_advanced = floors.read_point > entry.floors.read_point;
@@ -131,7 +134,7 @@ impl ReaderRoster {
         self.marks.drain(..self.marks_up_to(self.floors().read_point));
     }
 
-    /// The number of bytes streamed above an LSN that some reader is at.
+    /// The number of bytes of records streamed after `lsn`, which must be some reader's position.
     fn bytes_above(&self, lsn: Lsn) -> u64 {
         self.marks.get(self.marks_up_to(lsn)).map_or(0, |(_, before)| self.streamed_bytes - before)
     }
@@ -140,7 +143,7 @@ impl ReaderRoster {
         self.marks.partition_point(|(mark, _)| *mark <= lsn)
     }
 
-    /// The backpressure on heavy sessions from readers that are lagging but still making progress.
+    /// The limit on the rate of bulk writes that is caused by readers which are lagging but still making progress.
     pub fn pressure(&self, now_ms: u64) -> Option<Pressure> {
         let advancing = |entry: &&ReaderEntry| {
             entry.advanced_ms.is_some_and(|at_ms| now_ms < at_ms + PROGRESS_TIMEOUT_MS)
@@ -150,7 +153,8 @@ impl ReaderRoster {
         Pressure::from_reader_lag(lags.max()?, self.max_lag_bytes)
     }
 
-    /// The readers that have timed out or are too far behind. They still count until [`ReaderRoster::remove`].
+    /// The readers that have timed out or are too far behind. Their horizons still apply until
+    /// [`ReaderRegistry::remove`].
     pub fn overdue(&self, now_ms: u64) -> Vec<u64> {
         let is_overdue = |entry: &ReaderEntry| {
             now_ms > entry.last_report_ms + self.timeout_ms
@@ -165,27 +169,29 @@ impl ReaderRoster {
         self.readers.remove(&reader);
     }
 
-    /// Whether the driver must log another barrier, and then call [`ReaderRoster::on_barrier_logged`].
+    /// Whether the driver must log another barrier record, which stops evicted readers. If so, it must then call
+    /// [`ReaderRegistry::on_barrier_logged`].
     pub fn poll_barrier(&mut self) -> bool {
         let is_due = self.requested_barriers < self.unlogged_barriers.len();
         self.requested_barriers += usize::from(is_due);
         is_due
     }
 
-    /// Reports that the oldest requested barrier has been assigned its LSN.
+    /// Reports that the oldest requested barrier record, which stops evicted readers, has been assigned its LSN.
     pub fn on_barrier_logged(&mut self) {
         self.unlogged_barriers.pop_front();
         self.requested_barriers = self.requested_barriers.saturating_sub(1);
     }
 
-    /// The floors that vacuum must respect. The nodes' log need not wait for a barrier, because a read below the read
-    /// floor fails.
+    /// The horizons that vacuum must respect. They include those of an evicted reader until the barrier record that
+    /// stops it is logged. The read floor need not wait for that record, because a read below it fails instead of
+    /// returning wrong rows.
     pub fn vacuum_floors(&self) -> Floors {
         let held = self.unlogged_barriers.iter().filter(|_| !self.bugs.has(InjectedBug::VacuumBeforeBarrier));
         held.copied().fold(self.floors(), Floors::lowest)
     }
 
-    /// The floors needed by current and future readers.
+    /// The oldest page versions and snapshots that current and future readers need.
     pub fn floors(&self) -> Floors {
         let counted = self.readers.values().filter(|_| !self.bugs.has(InjectedBug::ReaderFloorsIgnored));
         counted.fold(self.head, |lowest, entry| lowest.lowest(entry.floors))

@@ -31,7 +31,7 @@ enum Health {
 #[derive(Clone, Copy, Debug)]
 struct UnflushedWrite {
     token: PersistToken,
-    /// The LSN of the first record, or zero if only positions are written.
+    /// The LSN of the first record, or zero if the request only persists the VDL and read floor.
     first: Lsn,
     positions: Positions,
     from: Origin,
@@ -43,7 +43,7 @@ struct UnflushedControl {
     token: ControlToken,
     control: ControlState,
     reply: Option<(Origin, RequestId, ControlReply)>,
-    /// A report taken too early. Only used by an injected bug.
+    /// A seal report that was taken before the new epoch became durable. Only used by an injected bug.
     early_report: Option<SealReport>,
 }
 
@@ -61,22 +61,23 @@ enum ControlReply {
 pub struct SegmentCore {
     /// The control state that is durable.
     durable: ControlState,
-    /// The newest control state, which may still be being flushed. Older epochs are already rejected.
+    /// The newest control state, which may not be durable yet. Requests with older epochs are already rejected.
     promised: ControlState,
     unflushed_control: VecDeque<UnflushedControl>,
     next_control_token: u64,
-    /// The seal to which an epoch was first promised (rule 25). It is lost on restart.
+    /// The first seal request with the newest epoch, which identifies the recovery that the epoch was promised to (rule
+    /// 25). It is lost on restart.
     first_seal: Option<Seal>,
     links: RecordLinks,
     unflushed: VecDeque<UnflushedWrite>,
     next_token: u64,
-    /// The newest positions received.
+    /// The newest VDL and read floor that the segment has received.
     received: Positions,
-    /// The newest positions persisted.
+    /// The newest VDL and read floor that the segment has persisted.
     persisted: Positions,
     coalesced: Lsn,
     collected: Lsn,
-    /// The sender of the last append, to which SCL changes are pushed unsolicited.
+    /// The driver's handle for the sender of the last append. Changes of SCL are reported to it unsolicited.
     writer: Option<Origin>,
     /// The incoming page transfer, if any.
     receiver: TransferReceiver,
@@ -128,8 +129,8 @@ impl SegmentCore {
         core
     }
 
-    /// Adds durable records found by a log scan, with the positions logged alongside them. Truncated records are
-    /// skipped, since a log keeps them until it is recycled. Returns the accepted parts, for the driver's index.
+    /// Adds durable records found by a log scan, with the VDL and read floor logged alongside them. Truncated records
+    /// are skipped, since a log keeps them until it is recycled. Returns the accepted parts, for the driver's index.
     ///
     /// # Errors
     /// Returns `BadRecords` if the records conflict with earlier ones, which means that the log is damaged.
@@ -175,7 +176,7 @@ impl SegmentCore {
     }
 
     /// Handles a message addressed to this segment. Responses are ignored, and so are range reads, which go to
-    /// `admit_range`.
+    /// `check_range_read`.
     pub fn on_message(&mut self, from: Origin, message: Message) {
         // A restart may have recovered the missing records, and in an idle group nothing else would trigger the join.
         self.join_if_reached();
@@ -261,8 +262,9 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Checks the epochs of an append, gossip or read. They must equal the durable ones, the history must be of that
-    /// volume epoch, and no newer promise may be pending (rules 3 and 5).
+    /// Checks the epochs of an append, a gossip request or a read (rules 3 and 5). They must equal the segment's
+    /// durable epochs, the segment must have that volume epoch's truncation history, and no newer epoch may be waiting
+    /// to be flushed.
     #[inline]
     fn admit(&self, epochs: Epochs) -> Result<(), RejectReason> {
         self.admit_recovery(epochs.volume)?;
@@ -281,8 +283,10 @@ impl SegmentCore {
         if self.is_retired() { Err(RejectReason::UnknownSegment) } else { Ok(()) }
     }
 
-    /// Accepts the records of a fill. They may span a truncated range, because its two sides are adjacent in the
-    /// group's chain. They are split there, since a stored extent is cut off at the first truncated LSN.
+    /// Accepts missing records from a peer or a recovery.
+    ///
+    /// The batch may span a truncated LSN range, because the records on either side are adjacent in the group's chain.
+    /// It is split there, since a stored extent is cut off at the first truncated LSN.
     fn accept_fill(&mut self, from: Origin, batch: &RecordBatch) {
         let history = Arc::clone(&self.durable.history);
         if !history.truncates_any(batch.summary().first(), batch.summary().last()) {
@@ -308,8 +312,8 @@ impl SegmentCore {
         }
     }
 
-    /// Checks the epoch of a recovery's copies. Its promise must be durable here, but its history is not written yet
-    /// (rule 5).
+    /// Checks the epoch of records that a recovery copies to this segment. The epoch must be durable here, but its
+    /// truncation history need not be written yet (rule 5).
     fn admit_recovery(&self, epoch: VolumeEpoch) -> Result<(), RejectReason> {
         self.check_health()?;
         let current = self.promised.volume_epoch;
@@ -342,7 +346,7 @@ impl SegmentCore {
         }
     }
 
-    /// Links the new records of a batch, and outputs them to be persisted.
+    /// Adds the new records of a batch to the segment's record chain, and outputs a request to persist them.
     #[inline(always)]
     fn accept_batch(&mut self, from: Origin, batch: RecordBatch) {
         if self.out_of_space {
@@ -399,8 +403,8 @@ impl SegmentCore {
         self.outputs.push_back(CompactOutput::PersistRecords { token, batch: None, positions });
     }
 
-    /// Persists the received positions without their records, unless that is in progress. Used when the log has no
-    /// space for records, because the new positions may free some.
+    /// Persists the received VDL and read floor without their records, unless that is in progress. Used when the log
+    /// has no space for records, because the new LSNs may allow some to be freed.
     pub fn persist_received_positions(&mut self) {
         let positions = Positions { volume_epoch: self.promised.volume_epoch, ..self.received };
         let alone = self.unflushed.iter().rev().find(|intent| intent.first == Lsn::ZERO);
@@ -419,8 +423,8 @@ impl SegmentCore {
         token
     }
 
-    /// Reports that every persist request up to and including `upto` is durable. Only now do their records count, and
-    /// only if the epoch under which they were received is still the newest promised (rules 1 and 2).
+    /// Reports that every persist request up to and including `upto` is durable. Only now can their records advance
+    /// SCL, and only if no newer epoch was promised since they were received (rules 1 and 2).
     pub fn on_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogDead {
             return;
@@ -450,8 +454,8 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Reports that every positions-only persist request up to and including `upto` is durable. These may overtake
-    /// records, which may be waiting for space that only new positions can free.
+    /// Reports that every request up to and including `upto` that persists only the VDL and read floor is durable. Such
+    /// requests may overtake records, because the records may be waiting for space that only the new LSNs can free.
     pub fn on_positions_persisted(&mut self, upto: PersistToken) {
         if self.health == Health::LogDead {
             return;
@@ -486,8 +490,8 @@ impl SegmentCore {
         }
     }
 
-    /// Promises a newer epoch. Records that are still being flushed will not count, so they are discarded now. A
-    /// recovery may then send the same records again under its own epoch (rule 2).
+    /// Starts rejecting epochs older than `epoch`. Records that are still being flushed will not be acknowledged, so
+    /// they are discarded now. A recovery may then send the same records again under its own epoch (rule 2).
     fn promise_epoch(&mut self, epoch: VolumeEpoch) {
         if epoch == self.promised.volume_epoch {
             return;
@@ -525,8 +529,8 @@ impl SegmentCore {
         self.unflushed_control.clear();
     }
 
-    /// Sets whether all durable records and images can be read back. If not, the segment cannot vote until it is
-    /// repaired.
+    /// Sets whether all durable records and images can be read back. If not, the segment does not count in a recovery's
+    /// quorum until it is repaired.
     pub fn set_clean(&mut self, clean: bool) {
         self.clean = clean;
     }
@@ -536,9 +540,11 @@ impl SegmentCore {
         self.out_of_space = out_of_space;
     }
 
-    /// Drops the records that wait for a gap to close, and returns whether there were any. Used when they keep a full
-    /// log from being freed, since closing the gap needs space too. They are above SCL, so nothing relies on them.
-    /// Records that would wait are rejected until `allow_gaps`.
+    /// Drops the records above a gap, and returns whether there were any. Further such records are rejected until
+    /// `allow_gaps`.
+    ///
+    /// This is used when they keep a full log from being freed, since closing the gap needs space too. They are above
+    /// SCL, so nothing relies on them.
     pub fn drop_waiting(&mut self) -> bool {
         self.rejects_gaps = true;
         let had_any = self.links.drop_waiting();
@@ -556,8 +562,8 @@ impl SegmentCore {
     }
 
     /// Reports that the durable page images now include every record up to `upto`, which no recovery can truncate. If
-    /// the images were built from a neighbour's log, they may include records that this segment lacked. Its SCL then
-    /// advances to `upto`.
+    /// the images were built from the log of another segment in the same shard, they may include records that this
+    /// segment lacked. Its SCL then advances to `upto`.
     pub fn on_coalesced(&mut self, upto: Lsn) {
         if upto > self.persisted.vdl {
             // This VDL came from a neighbour and is not in the log yet. The images contain it, so a restart finds it

@@ -10,10 +10,10 @@ use crate::ids::{NodeId, RequestId, SegmentId, VolumeId};
 use crate::message::{Address, CreateSegment, Message};
 use crate::segment::SegmentCore;
 
-/// A request for the segment that a node stores of a group. It changes nothing.
+/// A query of which segment of a protection group a node stores. It changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentLookup {
-    /// The group, with segment ID zero.
+    /// The address of the protection group to look up. Its segment ID is zero.
     pub to: Address,
     /// The request ID, echoed in the response.
     pub request: RequestId,
@@ -43,7 +43,7 @@ pub struct SegmentLayoutInfo {
     pub volume_epoch: VolumeEpoch,
     /// The epoch of the segment's truncation history.
     pub history_epoch: VolumeEpoch,
-    /// Whether the segment has reached its join point.
+    /// Whether the segment has caught up since it was added to its group.
     pub joined: bool,
     /// Whether the segment has received any record.
     pub has_records: bool,
@@ -67,8 +67,9 @@ impl SegmentLayoutInfo {
         }
     }
 
-    /// Whether the node must reject a request to replace this segment with one of a new group. A new group may only
-    /// replace the empty leftovers of an earlier attempt. Any other such request is delayed or based on stale metadata.
+    /// Whether this existing segment makes the node reject a request to create a segment for a new group with the same
+    /// number. Only the empty leftovers of an earlier attempt may be replaced. Any other such request is delayed or
+    /// based on stale metadata.
     pub fn blocks_creation(&self, create: &CreateSegment) -> bool {
         let is_later = (create.volume_epoch, create.to.segment) > (self.volume_epoch, self.id);
         create.membership.epoch().get() == 1 && (self.has_records || !is_later)

@@ -14,7 +14,7 @@ pub struct PageParts<'a> {
     pub lsn: Lsn,
     /// The checksummed base image, compressed.
     pub image: &'a [u8],
-    /// The first records above the image, compressed. May be empty.
+    /// The first records to apply to the base image, compressed. May be empty.
     pub compressed_records: &'a [u8],
     /// The remaining records, uncompressed.
     pub records: &'a [u8],

@@ -26,7 +26,7 @@ pub struct StoredPage {
     pub lsn: Lsn,
     /// The checksummed image, or `None` for a discarded page.
     pub image: Option<StoredBlob>,
-    /// The records above the image.
+    /// The records to apply to the image.
     pub delta: Option<StoredBlob>,
 }
 

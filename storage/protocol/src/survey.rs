@@ -20,7 +20,7 @@ use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::Address;
 use crate::segment_lookup::{SegmentLayoutInfo, SegmentLookup, SegmentLookupReply};
 
-/// A volume's layout according to the nodes or its running writer.
+/// A volume's layout (its protection groups and their memberships), according to the nodes or the running writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLayout {
     /// The volume's ID.
@@ -33,24 +33,24 @@ pub struct VolumeLayout {
     pub groups: Vec<Arc<Membership>>,
 }
 
-/// The layout in the metadata store at the start of a survey.
+/// The volume's layout as read from the metadata store, before it is checked against the nodes.
 #[derive(Clone, Debug)]
 pub struct StoredLayout {
     /// The counters from the volume record.
     pub counters: VolumeCounters,
     /// The active nodes, which receive segments.
     pub active: Vec<(NodeId, Zone)>,
-    /// The membership of each group in the group count, or `None` if its key is missing.
+    /// The stored membership of each group, or `None` if the group's key is missing.
     pub groups: Vec<Option<Arc<Membership>>>,
 }
 
-/// The result of a survey.
+/// The result of querying the nodes for the volume's layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SurveyResult {
     /// The layout, or `None` if the nodes store no volume.
     pub layout: Option<VolumeLayout>,
-    /// Whether something is unusual and some nodes have not responded. A node that lost its disk reports having no
-    /// segment, so the driver waits a little longer for the others.
+    /// Whether the result may still change: it is unexpected, and some nodes have not responded. A node that lost its
+    /// disk reports having no segment, so the driver waits a little longer for the others.
     pub is_tentative: bool,
 }
 
@@ -60,14 +60,14 @@ impl Membership {
         self.members().iter().map(|member| member.segment.get()).max().unwrap_or(0)
     }
 
-    /// Whether this membership is later than another of the same group. Attempts with the same epoch are ordered by
-    /// their segment IDs.
+    /// Whether this membership is later than another of the same group. Two memberships with the same epoch are ordered
+    /// by their segment IDs.
     pub fn supersedes(&self, other: &Membership) -> bool {
         (self.epoch(), self.max_segment_id()) > (other.epoch(), other.max_segment_id())
     }
 
-    /// Whether this membership, as reported by segments, should overwrite the stored one. The store may legitimately be
-    /// one step ahead of the segments.
+    /// Whether this membership, as reported by segments, should overwrite the one in the metadata store. The store may
+    /// legitimately be one step ahead of the segments.
     pub fn should_replace_stored(&self, stored: &Membership) -> bool {
         self != stored && !(self.shares_segment_with(stored) && stored.epoch() > self.epoch())
     }
@@ -78,7 +78,7 @@ impl Membership {
 }
 
 impl VolumeLayout {
-    /// The counters to write to the volume record after a survey, if the stored ones are wrong.
+    /// The counters to write to the volume record, if the stored ones disagree with this layout.
     pub fn corrected_counters(&self, stored: VolumeCounters) -> Option<VolumeCounters> {
         let groups = self.counters.groups;
         (stored.is_behind(self.counters) || stored.groups > groups)
@@ -90,7 +90,7 @@ impl VolumeLayout {
 enum SurveyedGroup {
     /// No writer uses this group or any later one.
     Absent,
-    /// The group is in the store's group count, but neither the store nor the nodes have its membership.
+    /// The metadata store counts the group, but neither the store nor the nodes have its membership.
     Lost,
     InUse(Arc<Membership>),
 }
@@ -101,18 +101,20 @@ pub struct SurveyCore {
     request: RequestId,
     stored: StoredLayout,
     nodes: BTreeMap<NodeId, Zone>,
-    /// The nodes that a new group can have relied on, unless memberships changed without the store recording it.
+    /// The nodes that the metadata store lists as active or as storing segments. A newly added group must have had a
+    /// write quorum on them, unless the store missed a membership change.
     nodes_in_use: BTreeSet<NodeId>,
     /// The first group to query.
     first_group: usize,
-    /// The responses for each group. No node has reported a segment of the last group.
+    /// The nodes' responses, indexed by group. The last entry is for a group of which no node has reported a segment.
     responses: Vec<BTreeMap<NodeId, Option<SegmentLayoutInfo>>>,
     requested: BTreeSet<(usize, NodeId)>,
     bugs: BugInjection,
 }
 
 impl SurveyCore {
-    /// Creates a survey of `nodes`, and of every other node that the store or a response mentions.
+    /// Creates a layout survey that queries `nodes`, and every other node that the metadata store or a response
+    /// mentions.
     pub fn new(request: RequestId, nodes: &[(NodeId, Zone)], stored: StoredLayout) -> Self {
         let members = stored.groups.iter().flatten().flat_map(|group| group.members());
         let members = members.map(|member| (member.node, member.zone));
@@ -132,7 +134,8 @@ impl SurveyCore {
         }
     }
 
-    /// Creates a survey of only the end of the volume, for [`SurveyCore::confirms_stored_groups`].
+    /// Creates a layout survey that queries only the last stored group and later ones, for
+    /// [`LayoutSurveyCore::confirms_stored_groups`].
     pub(crate) fn from_last_group(
         request: RequestId,
         nodes: &[(NodeId, Zone)],
@@ -197,7 +200,8 @@ impl SurveyCore {
         Some(SurveyResult { is_tentative: self.is_tentative(&groups), layout: self.layout(groups, count) })
     }
 
-    /// Whether the store's last group is really the volume's last. `None` until enough nodes have responded.
+    /// Whether the last group in the metadata store is really the volume's last. `None` until enough nodes have
+    /// responded.
     pub(crate) fn confirms_stored_groups(&self, accepts_tentative: bool) -> Option<bool> {
         let (groups, _) =
             self.groups().filter(|(groups, _)| accepts_tentative || !self.is_tentative(groups))?;
@@ -269,8 +273,8 @@ impl SurveyCore {
         self.stored.groups.get(pg)?.as_ref()
     }
 
-    /// Classifies a group, or returns `None` while the responses are inconclusive. `has_changed` means that the store
-    /// has missed a change of an earlier group.
+    /// Classifies a group from the nodes' responses, or returns `None` while they are inconclusive. `has_changed` means
+    /// that the metadata store has missed a membership change of an earlier group.
     fn classify_group(&self, pg: usize, has_changed: bool) -> Option<SurveyedGroup> {
         let counted = self.stored.groups.len();
         if pg >= counted && self.bugs.has(InjectedBug::SurveyStopsAtStoredCount) {
@@ -328,7 +332,8 @@ impl SurveyCore {
         stored.filter(is_ahead).or(Some(found))
     }
 
-    /// Follows newer memberships reported by each membership's members, and returns the newest.
+    /// Returns a group's newest membership. It starts at `newest`, and repeatedly moves to any newer membership that
+    /// one of the current members has reported.
     fn follow_changes<'a>(&'a self, pg: usize, mut newest: &'a Arc<Membership>) -> Arc<Membership> {
         while let Some(held) = self.reported_segments(pg).find(|held| {
             held.joined && newest.member(held.id).is_some() && held.membership.supersedes(newest)
@@ -338,8 +343,9 @@ impl SurveyCore {
         Arc::clone(newest)
     }
 
-    /// Whether a group in use could exist only on unresponsive nodes. Such a group started with a write quorum on nodes
-    /// that stored other groups, or with all its segments (rule 26).
+    /// Whether a group could be in use although no responding node has a segment of it. When a group is added, it needs
+    /// either a write quorum on nodes that store other groups, or all its segments (rule 26). This checks whether the
+    /// unresponsive nodes alone could have met that.
     fn could_be_on_pending_nodes(&self, pg: usize, has_changed: bool) -> bool {
         let could_hold =
             |copies: Copies| self.could_be_on_pending_nodes_with(pg, has_changed, copies.per_zone());

@@ -1,10 +1,11 @@
 //! Admission control for the log. It keeps the queue ahead of a commit short while other sessions write in bulk.
 //!
 //! The log is one stream, so a commit is durable only when all earlier records are. A session therefore requests
-//! admission after every [`PORTION_BYTES`] that it appends. Two rules apply:
+//! admission after every [`BYTES_PER_ADMISSION`] that it appends. Two rules apply:
 //!
-//! 1. A *heavy* session waits, in order of arrival, until the bytes above VDL fit in a window of a few milliseconds.
-//! 2. While a reader, the archive or a node is lagging, portions are spaced out to a rate that decreases with the
+//! 1. A session that writes in bulk waits, in order of arrival, until the bytes above VDL fit in a window of a few
+//!    milliseconds.
+//! 2. While a reader, the archive or a node is lagging, admissions are spaced out to a rate that decreases with the
 //!    [`Pressure`].
 //!
 //! Decision 86 gives the reasons.
@@ -22,11 +23,12 @@ pub use pressure::Pressure;
 pub use session::{PORTION_BYTES, Portion, RecentWrites};
 use window::Window;
 
-/// How long an admitted session is expected to take to append its next portion, if it appends one.
+/// How long a session that the throttle has just admitted is expected to take to append its next
+/// [`BYTES_PER_ADMISSION`].
 const ADMISSION_US: u64 = 2_000;
-/// A session that writes faster than this rate counts as heavy.
+/// The write rate above which a session counts as writing in bulk.
 const LIGHT_BYTES_PER_MS: u32 = 1 << 10;
-/// How long a wait is reported as the current throttling cause.
+/// How long the cause of a session's wait keeps being reported as the current throttling cause.
 const RECENT_US: u64 = 1_000_000;
 
 /// The reason for which a session is throttled.
@@ -66,20 +68,19 @@ pub struct Backlog {
     pub bytes: u64,
 }
 
-/// A session's position in the admission queue. It is valid until admission or [`Throttle::withdraw`].
+/// A session's position in the admission queue. It is valid until admission or [`Throttle::cancel_ticket`].
 #[derive(Debug)]
 #[must_use = "an abandoned ticket blocks the queue"]
 pub struct Ticket {
     number: u64,
     is_heavy: bool,
-    /// The earliest time at which the rate limit allows this portion. `cost_us` is the time that the portion takes at
-    /// that rate.
+    /// The earliest time at which the rate limit allows the session to continue.
     start_us: u64,
     cost_us: u64,
 }
 
 impl Ticket {
-    /// Whether the session was classified as heavy.
+    /// Whether the session was classified as writing in bulk.
     pub fn is_heavy(&self) -> bool {
         self.is_heavy
     }
@@ -93,14 +94,14 @@ impl Ticket {
 /// The result of [`Throttle::poll`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// The session may append another portion.
+    /// The session may continue to append, until its next admission is due.
     Granted,
-    /// The session must wait. It polls again when it is next in the queue and VDL, the pressure or the queue has
+    /// The session must wait. It polls again when it is next in the queue and VDL, the rate limit or the queue has
     /// changed.
     Wait {
         /// The reason for the wait.
         cause: ThrottleCause,
-        /// A time at which the session must also poll again.
+        /// The time at which the session must poll again even if nothing has changed, if there is one.
         until_us: Option<u64>,
     },
 }
@@ -110,7 +111,7 @@ pub enum Admission {
 pub struct ThrottleStatus {
     /// How long the oldest bulk write that is not durable yet has been waiting.
     pub backlog_us: u64,
-    /// Why a session has waited within the last second, if any has.
+    /// The cause of the most recent wait, if any session has waited within the last second.
     pub cause: Option<ThrottleCause>,
     /// The total time that sessions have waited for each cause, in the order of [`ThrottleCause::ALL`].
     pub waited_us: [u64; 4],
@@ -120,16 +121,16 @@ pub struct ThrottleStatus {
 #[derive(Debug)]
 pub struct Throttle {
     window: Window,
-    /// The tickets of heavy sessions, oldest first.
+    /// The ticket numbers of the waiting sessions that write in bulk, oldest first.
     queue: VecDeque<u64>,
     last_ticket_number: u64,
     /// The highest LSN that any session is known to have waited for.
     awaited_lsn: Lsn,
-    /// The expected backlog once the just-admitted sessions have appended. `expected_until_us` is when the estimate
-    /// expires.
+    /// The expected size of the records that are not durable, once the sessions that were just admitted have appended
+    /// theirs.
     expected_bytes: u64,
     expected_until_us: u64,
-    /// When the rate limit allows the next portion of a heavy session. `next_light_us` is the same for a light one.
+    /// The time at which the rate limit allows the next admission of a session that writes in bulk.
     next_heavy_us: u64,
     next_light_us: u64,
     waited_us: [u64; 4],
@@ -138,8 +139,8 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Creates a throttle. Heavy sessions get at most three quarters of `max_unacked_bytes`, so that light ones always
-    /// have capacity.
+    /// Creates a throttle. Sessions that write in bulk get at most three quarters of `max_unacked_bytes`, so that the
+    /// other sessions always have capacity.
     pub fn new(max_unacked_bytes: u64) -> Self {
         Self {
             window: Window::new(max_unacked_bytes / 4 * 3),
@@ -162,8 +163,8 @@ impl Throttle {
         self.bugs = BugInjection::with_bug(bug);
     }
 
-    /// Requests admission for a session that has appended a portion. If the ticket is heavy, the driver must send the
-    /// backlog now. `awaited` is the highest LSN that a commit has waited for.
+    /// Requests permission for a session to continue appending. If the ticket shows that it writes in bulk, the driver
+    /// must send the unsent records now. `awaited` is the highest LSN that a commit has waited for.
     pub fn request(
         &mut self,
         now_us: u64,
@@ -241,19 +242,19 @@ impl Throttle {
         }
     }
 
-    /// The [`Ticket::number`] of the next heavy session in the queue.
+    /// The [`Ticket::number`] of the first session in the queue of bulk writers.
     pub fn next_in_queue(&self) -> Option<u64> {
         self.queue.front().copied()
     }
 
-    /// Whether heavy sessions have written recently. If not, the driver need not call [`Throttle::on_send`] or
+    /// Whether any session has recently written in bulk. If not, the driver need not call [`Throttle::on_send`] or
     /// [`Throttle::on_durable`].
     #[inline]
     pub fn is_active(&self) -> bool {
         self.window.has_probes() || !self.queue.is_empty()
     }
 
-    /// Reports that the driver is sending the backlog.
+    /// Reports that the driver is sending the records that are not durable yet.
     pub fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         self.window.on_send(now_us, backlog);
     }
@@ -267,8 +268,10 @@ impl Throttle {
         self.window.on_durable(now_us, vdl);
     }
 
-    /// Detects commits by other sessions, because a bulk job's own commits must not narrow its window. A commit is
-    /// known to be another session's if it occurred while a heavy session was queued or in the middle of a transaction.
+    /// Updates the highest LSN that a commit has waited for, and detects commits that compete with a bulk write.
+    ///
+    /// Only such commits reduce the bytes that bulk writers may have in flight, not a bulk writer's own. A commit is
+    /// known to be another session's if it occurred while a bulk writer was queued or in the middle of a transaction.
     fn update_awaited_lsn(&mut self, now_us: u64, awaited: Lsn, is_within_transaction: bool) {
         if awaited > self.awaited_lsn && (is_within_transaction || !self.queue.is_empty()) {
             self.window.on_concurrent_commit(now_us);

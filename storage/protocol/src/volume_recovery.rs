@@ -32,11 +32,11 @@ use copy_pacing::CopyPacer;
 /// The phase of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryState {
-    /// Promises and reports are being collected from the segments.
+    /// The recovery is fencing older writers on the segments, and collecting the segments' reports.
     Sealing,
     /// Records up to the recovered VDL are being copied to a write quorum of every group.
     Copying,
-    /// The new history is being written to a write quorum of every group.
+    /// The new truncation history is being written to a write quorum of every group.
     Truncating,
     /// Recovery is complete, and a writer may start.
     Open,
@@ -50,16 +50,17 @@ pub enum RecoveryState {
 #[derive(Debug)]
 struct SegmentProgress {
     segment: SegmentId,
-    /// The segment's SCL under the base history. Unknown until it has reported or has stored that history.
+    /// The segment's SCL after earlier recoveries' truncations are applied. Unknown until the segment has reported or
+    /// has stored that truncation history.
     scl: Option<Lsn>,
-    /// The epoch of the segment's history.
+    /// The epoch of the segment's truncation history.
     history_epoch: VolumeEpoch,
     membership_epoch: MembershipEpoch,
     clean: bool,
-    /// Whether the segment has stored a history from this recovery.
+    /// Whether the segment can serve page reads, because it has stored a truncation history from this recovery.
     serves_reads: bool,
     transfer: CopyPacer,
-    /// The tick at which the segment was last sent a seal.
+    /// The tick at which the segment was last sent a seal request.
     sealed_at: Option<usize>,
 }
 
@@ -82,7 +83,8 @@ pub struct RecoveryCore {
     has_progressed: bool,
     check: Option<verification::Verification>,
     early_reads_requested: bool,
-    /// Whether early reads have begun. The decision is then final, even if sealing is not complete.
+    /// Whether pages are already being read although the recovery is unfinished. The recovered VDL is then final, even
+    /// if sealing is not complete.
     has_early_reads: bool,
     is_history_deferred: bool,
     next_request: u64,
@@ -159,8 +161,8 @@ impl RecoveryCore {
         self.decision.as_ref()
     }
 
-    /// Resends every request that has no response yet. Call this periodically. Until the next tick a decision waits for
-    /// all segments' reports, and after that quorums suffice.
+    /// Resends every request that has no response yet. Call this periodically. Before the first tick, the recovery
+    /// waits for reports from all segments. After that, it proceeds with quorums.
     pub fn on_tick(&mut self) {
         self.ticks += 1;
         self.survey().into_iter().for_each(|survey| survey.on_tick());
@@ -192,8 +194,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Handles a rejection. A seal is only rejected because of a newer epoch. Any other request is retried by a tick,
-    /// possibly at another segment.
+    /// Handles a segment's rejection. A seal request is only rejected because of a newer epoch. Any other request is
+    /// retried by a tick, possibly at another segment.
     fn on_rejected(&mut self, refused: &Rejected) {
         if let RejectReason::RecordsCollected { .. } = refused.reason {
             return self.request_images(refused);
@@ -205,7 +207,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Requests pages for a copy target, because the source's log no longer has the records that the target lacks.
+    /// Requests whole pages for a segment that is being brought up to date, because the source segment's log no longer
+    /// has the records that it lacks.
     fn request_images(&mut self, refused: &Rejected) {
         let Some(group) = self.groups.get_mut(refused.from.pg.get() as usize) else { return };
         let membership = group.reports.membership.epoch();
@@ -391,14 +394,15 @@ impl RecoveryCore {
         }
     }
 
-    /// Resends seals to the segments that have not reported, because they can serve as copy targets.
+    /// Resends seal requests to the segments that have not reported, because once sealed they can receive copies and
+    /// help form a write quorum.
     fn resend_seals(&mut self) {
         if self.ticks > 0 {
             self.send_seals();
         }
     }
 
-    /// Sends the new history to the segments that lack it (step 6, rule 11).
+    /// Sends the new truncation history to the segments that lack it (step 6, rule 11).
     fn send_histories(&mut self) {
         let Some(history) = self.decision.as_ref().map(|d| Arc::clone(&d.history)) else { return };
         let volume_epoch = self.epoch;
@@ -554,7 +558,7 @@ impl GroupProgress {
         self.reports.reports.iter().any(|r| r.from.segment == segment)
     }
 
-    /// Recomputes each segment's SCL from its report, under the decision's base history.
+    /// Recomputes each segment's SCL from its report, applying the truncation history that the recovery starts from.
     fn apply_base_history(&mut self, decision: &RecoveryDecision) {
         for candidate in &mut self.segments {
             let report = self.reports.reports.iter().find(|r| r.from.segment == candidate.segment);

@@ -10,12 +10,14 @@ use alloc::vec::Vec;
 
 use redoubt_page::{Lsn, VolumeEpoch};
 
-/// How far the two clocks may disagree between two readings without that counting as a jump.
+/// How far the wall clock and the monotonic clock may disagree between two readings without that counting as a jump of
+/// the wall clock.
 const TOLERANCE_US: u64 = 250_000;
-/// A clock that is set back by no more than this was merely adjusted, or belongs to another machine. That does not make
-/// a whole period of downtime ambiguous.
+/// The largest backward step of the clock that counts as a normal adjustment, or as the difference between two
+/// machines. Such a step does not make all times within a period of downtime ambiguous.
 const ADJUSTMENT_US: i64 = 60_000_000;
-/// The limit on stamps that wait to be archived. Beyond it, further jumps are merged into the last one.
+/// The maximum number of clock readings that may wait to be archived. Beyond it, further clock jumps are merged into
+/// the last one.
 const MAX_PENDING_STAMPS: usize = 192;
 
 /// A wall clock reading tied to an LSN. No commit above `lsn` was acknowledged before the clock of the writer of
@@ -24,15 +26,15 @@ const MAX_PENDING_STAMPS: usize = 192;
 pub struct Stamp {
     /// A consistency point: the VDL at the time of the reading.
     pub lsn: Lsn,
-    /// Microseconds since 1970, or [`Stamp::MARK_US`].
+    /// The time in microseconds since 1970, or [`ClockStamp::JUMP_MARKER_US`].
     pub time_us: i64,
     /// The epoch of the writer that read the clock.
     pub epoch: VolumeEpoch,
 }
 
 impl Stamp {
-    /// The time value that denotes a mark. Code that does not know about marks reads it as a stamp that is trivially
-    /// true.
+    /// The special time value that marks a jump of the wall clock. Code that does not know about such markers reads it
+    /// as a time in 1970, which is harmless because no commit is earlier.
     pub const MARK_US: i64 = 0;
 }
 
@@ -60,46 +62,49 @@ impl ClockJumpDetector {
         Some(jump_us)
     }
 
-    /// The next stamp that must be archived before any newer reading: one of the two around a jump, or the mark between
-    /// them.
+    /// The next clock stamp that must be archived before any newer reading. It is the reading before or after a clock
+    /// jump, or the jump marker between the two.
     pub fn next_pending_stamp(&self) -> Option<Stamp> {
         self.pending_stamps.front().copied()
     }
 
-    /// Reports that the pending stamp has been archived.
+    /// Reports that the next pending clock stamp has been archived.
     pub fn on_archived(&mut self) {
         self.pending_stamps.pop_front();
     }
 }
 
-/// A range of the log in which the clock passed a target time.
+/// The range of the log that contains a target time: the writer's clock passed that time while these records were
+/// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crossing {
-    /// Commits up to this stamp precede the target time, whatever their timestamps. Above it, their timestamps decide.
+    /// The start of the range. Commits up to this clock stamp precede the target time, whatever their timestamps.
+    /// Within the range, their timestamps decide.
     pub from: Stamp,
-    /// The LSN of the last stamp before the target time.
+    /// The LSN of the last clock reading before the target time.
     pub last_before: Lsn,
-    /// Commits above this LSN follow the target time, whatever their timestamps.
+    /// The end of the range. Commits above this LSN follow the target time, whatever their timestamps.
     pub upto: Lsn,
 }
 
 /// The result of looking up a time in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TimeLocation {
-    /// The time is before the log's first stamp, or after all of them.
+    /// The time is before the log's first clock reading, or after its last.
     Outside,
     /// The time maps to one position in the log.
     At {
-        /// Where the clock passed the time.
+        /// The range of the log in which the clock passed the time.
         crossing: Crossing,
-        /// Whether some stamps on one side of the crossing have times that belong to the other side.
+        /// Whether some clock readings contradict the result: they are before the range but have a later time, or after
+        /// it but have an earlier time.
         is_disputed: bool,
     },
     /// The clock has shown this time more than once, or may have passed it only because it was wrong.
     Ambiguous(Vec<Crossing>),
 }
 
-/// Looks up a time among stamps, which must be in log order.
+/// Finds the range of the log that contains a wall clock time, given the log's clock readings in log order.
 pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> TimeLocation {
     let readings = readings(stamps);
     let time = |at: usize| readings[at].1.time_us;
@@ -140,8 +145,9 @@ pub fn locate_time(stamps: impl IntoIterator<Item = Stamp>, time_us: i64) -> Tim
     }
 }
 
-/// How much of the first interval was clock error, judging by later corrections. A backward step is attributed to the
-/// last downtime or jump before it that was long enough to hide it.
+/// Estimates how much of the first interval in `readings` was clock error rather than real time, from later backward
+/// steps of the clock. Each backward step is attributed to the last downtime or jump before it that was at least as
+/// long.
 fn corrected_error_us(readings: &[(Interval, Stamp)]) -> i64 {
     let unwatched = readings.windows(2).filter(|pair| pair[1].0 != Interval::Steady);
     let mut steps_us = unwatched.map(|pair| pair[1].1.time_us.saturating_sub(pair[0].1.time_us));
@@ -155,10 +161,11 @@ fn corrected_error_us(readings: &[(Interval, Stamp)]) -> i64 {
     sum_us
 }
 
-/// The time that is known to have passed from the first stamp to the last. It excludes jumps, and time by which the
-/// clock was later set back. It also excludes the longest period without a writer, because the next writer may have
-/// started with a wrong clock. Others may have too, so each further such period counts for at most
-/// `max_per_downtime_us`.
+/// A lower bound on the real time that has passed from the first clock reading to the last.
+///
+/// It excludes jumps, and time by which the clock was later set back. It also excludes the longest period without a
+/// writer, because the next writer may have started with a wrong clock. For the same reason, each other such period
+/// counts for at most `max_per_downtime_us`.
 pub fn elapsed_us(stamps: impl IntoIterator<Item = Stamp>, max_per_downtime_us: u64) -> u64 {
     let (mut sum_us, mut longest_us, mut end_us) = (0_u64, 0, i64::MAX);
     for pair in readings(stamps).windows(2).rev() {
@@ -186,8 +193,8 @@ enum Interval {
     Jump,
 }
 
-/// Returns each clock reading with the kind of interval before it. Marks are skipped, and so are backlog objects, which
-/// repeat the previous time.
+/// Returns each clock reading with the kind of interval that precedes it. Jump markers are skipped. So are the stamps
+/// of objects archived from a backlog, which only repeat the previous time.
 fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
     let (mut readings, mut is_marked) = (Vec::<(Interval, Stamp)>::new(), false);
     for stamp in stamps {
@@ -212,7 +219,7 @@ fn readings(stamps: impl IntoIterator<Item = Stamp>) -> Vec<(Interval, Stamp)> {
 mod tests {
     use super::*;
 
-    /// Whether the time is located among stamps, which are given as (epoch, seconds).
+    /// Whether a time can be located in a log with these clock readings, which are given as (epoch, seconds).
     fn is_found(stamps: &[(u64, i64)], time_s: i64) -> bool {
         let stamps = (1..).zip(stamps).map(|(lsn, (epoch, time_s))| Stamp {
             lsn: Lsn::new(lsn),

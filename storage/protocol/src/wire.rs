@@ -33,7 +33,8 @@ pub const PROTOCOL_VERSION: u8 = 3;
 /// The size of the frame header, which precedes a message's body.
 pub const FRAME_HEADER_BYTES: usize = 8;
 
-/// The maximum accepted body size. It fits a seal report for a full window of unacknowledged records, with a margin.
+/// The maximum accepted size of a message body. It has room for the largest message: a recovery report that lists the
+/// maximum number of unacknowledged records.
 pub const MAX_BODY_BYTES: usize = 64 * 1024 * 1024;
 
 /// Returns the length of the body that follows a frame header, so that a stream can be split into frames.
@@ -501,7 +502,7 @@ fn read_seal_report(from: Address, r: &mut Decoder<'_>) -> Result<SealReport, De
     })
 }
 
-/// Reads a distance, which must be at least one, and adds it to `at`.
+/// Reads an LSN that is encoded as its distance from `at`. The distance must be at least one.
 fn read_lsn_delta(r: &mut Decoder<'_>, at: Lsn, field: &'static str) -> Result<Lsn, DecodeError> {
     let value = r.varint(field)?;
     let moved = if value == 0 { None } else { at.checked_add(value) };

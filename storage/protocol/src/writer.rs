@@ -26,31 +26,33 @@ use group::Group;
 pub use positions::SegmentView;
 pub use sending::DueSegments;
 
-/// The default limit on how far above the allocation base LSNs may be allocated (SIGMOD 2017, section 4.2.1). A
-/// recovery truncates that many, so the writer and the recovery must both use the limit with which the volume was
-/// created.
+/// The default limit on how many LSNs a writer may allocate beyond the durable end of the log (SIGMOD 2017, section
+/// 4.2.1). A recovery truncates that many, so the writer and the recovery must both use the limit with which the volume
+/// was created.
 pub const LSN_ALLOCATION_LIMIT: u64 = 10_000_000;
 
 /// The lowest allowed limit on unacknowledged bytes. One mini-transaction of any size must fit.
 pub const MIN_UNACKED_BYTES: u64 = 2 * MAX_MTR_BYTES as u64;
 
-/// An open batch is closed when it reaches this size, and a new one is started.
+/// The target size of a batch of records. When the batch being filled reaches it, a new one is started.
 const BATCH_TARGET_BYTES: usize = 512 * 1024;
 
-/// An open batch of this size is sent without waiting for the previous one, because filling it further gains nothing.
+/// The size at which the batch being filled is sent without waiting for the previous batch to be acknowledged. Filling
+/// it further would gain nothing.
 const BULK_BYTES: usize = 64 * 1024;
 
-/// How much a driver sends at a time (rule 17). This affects when records are sent, but never when they count as
-/// durable.
+/// Selects how many batches a driver sends at a time, and to which segments (rule 17). This affects when records are
+/// sent, but never when they count as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// One batch at a time, to the write quorum that was fastest with the last one.
+    /// Send one batch at a time, to the write quorum that acknowledged the previous batch first.
     Leading,
-    /// Up to this many batches at a time, to every segment. For nodes whose network latency exceeds a flush.
+    /// Send up to this many batches at a time, to every segment. This suits nodes whose network latency exceeds the
+    /// time of a flush.
     Pipelined(usize),
-    /// The batches that were already sent to some segments, to the remaining segments.
+    /// Send the batches that some segments already got to the remaining segments.
     Trailing,
-    /// All records, to every segment.
+    /// Send all records to every segment.
     All,
 }
 
@@ -61,7 +63,7 @@ pub struct WriterStart {
     pub volume_epoch: VolumeEpoch,
     /// How the volume's pages are divided into groups.
     pub geometry: VolumeGeometry,
-    /// The history written under `volume_epoch`.
+    /// The truncation history that was written under `volume_epoch`.
     pub history: Arc<TruncationHistory>,
     /// The recovered VDL, or zero for a new volume.
     pub vdl: Lsn,
@@ -69,13 +71,14 @@ pub struct WriterStart {
     pub read_floor: Lsn,
     /// The protection groups, indexed by group number.
     pub groups: Vec<GroupStart>,
-    /// How many LSNs may be allocated above the allocation base. It must be the volume's own limit (see
-    /// `LSN_ALLOCATION_LIMIT`).
+    /// The maximum number of LSNs that the writer may allocate beyond the durable end of the log. It must be the limit
+    /// with which the volume was created (see `LSN_ALLOCATION_LIMIT`).
     pub allocation_limit: u64,
     /// The limit on bytes of records above VDL, at least `MIN_UNACKED_BYTES`. No node can free those records, so the
     /// logs must fit them and still have space for a recovery's copies.
     pub max_unacked_bytes: u64,
-    /// The maximum number of bytes that are retained for slower segments after a write quorum has acknowledged them.
+    /// The maximum number of bytes of records that are retained for slower segments after a write quorum has
+    /// acknowledged them.
     pub max_straggler_bytes: u64,
 }
 
@@ -168,9 +171,10 @@ pub struct WriterCore {
     awake_groups: Vec<PgId>,
     /// The records above VDL, in LSN order.
     runs: VecDeque<RecordRun>,
-    /// The number of leading runs that are at or below VCL.
+    /// The number of entries at the front of `runs` that are at or below VCL.
     complete_runs: usize,
-    /// The number of those runs up to and including the last one that ends a mini-transaction.
+    /// The number of entries at the front of `runs` that are durable: those at or below VCL, up to the last one that
+    /// ends a mini-transaction.
     durable_runs: usize,
     unacked_bytes: u64,
     reserved_records: u64,
@@ -181,7 +185,8 @@ pub struct WriterCore {
 }
 
 impl WriterCore {
-    /// Creates the writer for a volume whose history of this epoch is on a write quorum of every protection group.
+    /// Creates the writer for a recovered or new volume. The truncation history of the writer's epoch must be on a
+    /// write quorum of every protection group.
     ///
     /// # Panics
     /// Panics if `start` is inconsistent. It comes from the local recovery, not from a peer.
@@ -256,7 +261,7 @@ impl WriterCore {
         numbers && (outstanding == 0 || outstanding + bytes <= self.max_unacked_bytes)
     }
 
-    /// Releases an unused budget.
+    /// Releases reserved append capacity that was not used.
     #[inline]
     pub fn release(&mut self, budget: Budget) {
         self.reserved_records -= budget.records;
@@ -313,7 +318,7 @@ impl WriterCore {
         bytes
     }
 
-    /// Adds the last record to the newest run, or starts a new run.
+    /// Adds the record that was just appended to the newest run of records above VDL, or starts a new run.
     fn push_run(&mut self, group: u32, bytes: u64, ends_mtr: bool) {
         let lsn = self.last_lsn;
         match self.runs.back_mut() {
@@ -532,8 +537,9 @@ impl WriterCore {
         self.groups[pg.get() as usize].reset_membership(membership);
     }
 
-    /// Announces a membership that is about to be published, with its join point at the group's PGCL. From now on, well
-    /// before `change_membership`, records must also meet its write quorum. Pass `None` if the change was abandoned.
+    /// Registers a membership that is about to be written to the metadata store, or `None` if the change was abandoned.
+    /// From now on, well before `change_membership`, records must also meet its write quorum. Its new segment's join
+    /// LSN must be the group's PGCL.
     pub(crate) fn expect_membership(&mut self, pg: PgId, expected: Option<Arc<Membership>>) {
         self.groups[pg.get() as usize].expect_membership(expected);
     }

@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use redoubt_node::{MAX_SHARDS, Placement};
 use redoubt_protocol::NodeId;
 
-/// The addresses on which one incarnation of a node listens.
+/// The addresses on which a node listens during one run of its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// A random number chosen at each start of the node. The node rejects a connection that names another incarnation,
-    /// because the caller's placement may be out of date.
+    /// A random number chosen at each start of the node. The node rejects a connection that is meant for another run,
+    /// because the caller's assignment of groups to shards may be out of date.
     pub incarnation: u64,
     /// The assignment of protection groups to shards.
     pub placement: Placement,
@@ -22,7 +22,7 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// Parses the format that `DisplayFactory` writes.
+    /// Parses the format that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);

@@ -10,7 +10,7 @@ use crate::congestion::{FlooredCubicFactory, UNACKED_PACKETS};
 
 /// A connection is closed when nothing has been received on it for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Something is sent at least this often, so that silence means failure.
+/// The interval of keep-alive packets on an otherwise idle connection, so that silence means failure.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The round-trip time assumed until one has been measured. A member that is still starting misses the first packets,
 /// and with QUIC's default of 333 ms they would be retransmitted only after one and three seconds.

@@ -13,8 +13,8 @@ use crate::link::Link;
 /// The minimum and maximum interval between address lookups for a disconnected node. Within these bounds, the interval
 /// is a sixteenth of the time since it was disconnected.
 const LOOKUP_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
-/// After a minute, the lookup interval grows slowly up to this, because the node may have been replaced and each lookup
-/// is a request to the metadata store.
+/// The maximum interval between address lookups for a node that has been disconnected for over a minute. The interval
+/// grows slowly up to this, because the node may have been replaced and each lookup is a request to the metadata store.
 const MAX_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum and maximum interval between connection attempts to the same address.
 const RETRY_INTERVAL_BOUNDS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -92,7 +92,7 @@ impl Dialler {
         self.address = Some(address);
     }
 
-    /// Called when one of the node's connections has opened. Returns whether the node has just become up.
+    /// Handles the opening of one of the node's connections. Returns whether the node has just become fully connected.
     pub(crate) fn on_opened(&mut self, endpoint: &Endpoint) -> bool {
         let are_open = self.links.iter().all(|link| endpoint.links.get(*link).is_some_and(Link::is_open));
         are_open && !std::mem::replace(&mut self.is_up, true)

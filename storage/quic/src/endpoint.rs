@@ -17,10 +17,10 @@ use crate::links::Links;
 use crate::socket::{IncomingDatagrams, MAX_CALL_BYTES, OutgoingDatagrams, Socket};
 use crate::tls::{Identity, MemberName};
 
-/// No more connections than this are accepted.
+/// The maximum number of connections on one endpoint.
 const MAX_LINKS: usize = 4096;
-/// The number of send calls' worth of datagrams that one connection may produce before other connections and the shard
-/// get to run.
+/// The maximum number of send calls that one connection may fill with datagrams in one poll. Other connections and the
+/// shard then get to run.
 const MAX_SENDS_PER_POLL: usize = 16;
 
 pub(crate) struct Endpoint {
@@ -39,7 +39,8 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Creates an endpoint for outgoing connections. With an incarnation, it also accepts incoming ones.
+    /// Creates an endpoint for outgoing connections. A storage node passes the random ID of its run as `incarnation`,
+    /// and its endpoint then also accepts incoming connections.
     pub(crate) fn new(
         identity: &Identity,
         socket: &Socket,

@@ -11,7 +11,7 @@ pub enum QuicError {
     /// A certificate or key cannot be read or written.
     #[error("\"{}\": {source}", path.display())]
     File {
-        /// The file.
+        /// The path of the certificate or key file.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
@@ -22,7 +22,7 @@ pub enum QuicError {
     /// The socket cannot be opened.
     #[error("could not listen on {address}: {source}")]
     Listen {
-        /// The address.
+        /// The address on which the socket was to listen.
         address: std::net::SocketAddr,
         /// The underlying I/O error.
         source: io::Error,

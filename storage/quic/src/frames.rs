@@ -9,13 +9,14 @@ use crate::compression::{compress, decompress, with_uncompressed_pages};
 use crate::error::LinkError;
 use crate::packing::unpack;
 
-/// Records and images shorter than this are copied in after their frame's header, which is cheaper than a separate
-/// chunk.
+/// The size below which records and images are copied into the buffer after their frame's header. For short data, that
+/// is cheaper than a separate chunk.
 const COPY_BELOW_BYTES: usize = 4096;
 /// The maximum number of bytes queued while a stream's window is full. Further messages are dropped, and the protocol's
 /// state machines retry.
 const MAX_WAITING_BYTES: usize = 16 << 20;
-/// The most that is allocated for a frame, on the basis of its declared length, before the data has arrived.
+/// The maximum number of bytes that is allocated for a frame, on the basis of its declared length, before the data has
+/// arrived.
 const MAX_PREALLOCATED_BYTES: usize = 1 << 20;
 
 /// A queue of encoded messages. Long records and images are shared rather than copied.
@@ -58,7 +59,7 @@ impl FrameWriter {
     /// Records that the stream has accepted `bytes` bytes, including `chunks` complete chunks.
     pub(crate) fn on_written(&mut self, bytes: usize, chunks: usize) {
         self.chunks.drain(..chunks);
-        // The greeting is not included in `waiting_bytes`.
+        // The hello message is not included in `queued_bytes`.
         self.waiting_bytes = self.waiting_bytes.saturating_sub(bytes);
         self.is_blocked = !self.chunks.is_empty();
     }

@@ -1,7 +1,7 @@
-//! One QUIC connection between members: a greeting, followed by three streams of messages.
+//! One QUIC connection between members: a hello message, followed by three streams of messages.
 //!
-//! The connecting member opens the streams. It starts the first one with a greeting that identifies itself and the node
-//! incarnation that it expects:
+//! The connecting member opens the streams. It starts the first one with a hello message that identifies itself and the
+//! node incarnation that it expects:
 //!
 //! ```text
 //!  0  magic        "RdQL"
@@ -24,7 +24,7 @@ use crate::frames::{FrameReader, FrameWriter};
 use crate::tls::{MemberName, is_issued_to, negotiated_version, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
-/// The connection versions that introduced compressed frames, partial page replies, and reports of page copies.
+/// The connection protocol version that introduced compressed frames.
 const COMPRESSION_VERSION: u8 = 4;
 const PAGE_PARTS_VERSION: u8 = 5;
 const COPY_REPORTS_VERSION: u8 = 6;
@@ -35,11 +35,12 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// One of a connection's three streams, identified by the traffic that it carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// All requests that change state, in order, and their responses.
+    /// The stream for all requests that change state, in order, and their responses.
     Changes,
-    /// Single-page reads and their responses.
+    /// The stream for single-page reads and their responses.
     Reads,
-    /// Multi-page reads and their responses, kept separate so that a scan does not delay single-page reads.
+    /// The stream for multi-page reads and their responses. It is separate so that a scan does not delay single-page
+    /// reads.
     Ranges,
 }
 
@@ -53,13 +54,13 @@ impl Lane {
 
 /// The state of a connection's setup.
 pub(crate) enum LinkSetupState {
-    /// This member is connecting to a specific incarnation of a node.
+    /// This member is connecting to a node, and expects a specific run (incarnation) of it.
     Dialling {
         own: MemberName,
         other: MemberName,
         incarnation: u64,
     },
-    /// This incarnation of a node has accepted the connection, and has received part of the greeting.
+    /// This node has accepted the connection, and has received part of the peer's hello message.
     Accepting {
         incarnation: u64,
         received: Vec<u8>,
@@ -194,8 +195,8 @@ impl Link {
         )
     }
 
-    /// Verifies the peer's identity and marks the connection open. The `urgent` lanes have priority over the remaining
-    /// one, and the last of them has the highest priority.
+    /// Verifies the peer's identity and marks the connection open. The two `urgent` streams have priority over the
+    /// remaining one, and the second of them has the highest priority.
     fn open(&mut self, other: MemberName, urgent: [Lane; 2]) -> Result<(), LinkError> {
         if !is_issued_to(&peer_chain(&self.connection), other) {
             return Err(LinkError::WrongIdentity("its certificate is another member's"));

@@ -8,8 +8,8 @@ use redoubt_protocol::Origin;
 
 use crate::link::Link;
 
-/// A connection stays active if its next timer expires within this time, because it is then waiting for an
-/// acknowledgement or has to send one.
+/// The minimum time until a connection's next timer for it to count as idle. With an earlier timer it stays active,
+/// because it is waiting for an acknowledgement or has to send one.
 const MIN_IDLE_TIME: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Links {
         self.active().map(|(_, link)| link).chain(self.idle.values().map(|link| &**link))
     }
 
-    /// Iterates over the active connections, which include all that are not [`Link::is_idle`].
+    /// Iterates over the active connections. They include every connection for which [`Link::is_idle`] is false.
     pub(crate) fn active(&self) -> impl Iterator<Item = (Origin, &Link)> {
         self.active.iter().map(|(origin, link)| (*origin, &**link))
     }

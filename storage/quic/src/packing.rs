@@ -1,5 +1,5 @@
-//! Compression of large record batches for sending. A packed batch has the same block format that the nodes store in
-//! their logs.
+//! Compression of large record batches for sending. A compressed batch has the same block format that the nodes store
+//! in their logs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -10,25 +10,26 @@ use redoubt_protocol::{
     Append, BatchSummary, DecodeError, Message, NodeId, PackedAppend, RecordBatch, SharedBytes,
 };
 
-/// The size of the cache of packed batches, which are kept for segments that are sent the same batch later.
+/// The size of the cache of compressed batches, which are kept for segments that are sent the same batch later.
 const CACHE_BYTES: usize = 16 << 20;
-/// The cache's size limit while the writer still holds the oldest cached batch. For a segment that is further behind,
-/// batches are packed again.
+/// The higher size limit of the cache of compressed batches, which applies while the writer may still send the oldest
+/// one. For a segment that is further behind, batches are compressed again.
 const MAX_CACHE_BYTES: usize = 64 << 20;
 
-/// A queue that keeps messages in order while their batches are packed. Each batch is packed once for all segments. The
-/// queue's owner does the packing, without holding a lock.
+/// A queue that keeps messages in order while their batches are compressed. Each batch is compressed once for all
+/// segments. The queue's owner does the compression, without holding a lock.
 #[derive(Default)]
 pub(crate) struct PackingQueue {
-    /// The queued messages, starting with the first one whose batch is not packed yet.
+    /// The queued messages, starting with the first one whose batch is not compressed yet.
     waiting: VecDeque<(NodeId, Message)>,
-    /// Packed batches, keyed by their first and last LSN. The key is unique because no LSN is reused.
+    /// The compressed batches, keyed by their first and last LSN. The key is unique because no LSN is reused.
     cache: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
     cached_bytes: usize,
 }
 
 impl PackingQueue {
-    /// Returns the message in the form to send, or queues it and returns `None` if it must wait for packing.
+    /// Returns the message in the form to send, or queues it and returns `None` if it must wait for a batch to be
+    /// compressed.
     pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
         let message = self.with_cached_blocks(message);
         if self.waiting.is_empty() && batch_to_pack(&message).is_none() {
@@ -43,7 +44,7 @@ impl PackingQueue {
         self.waiting.pop_front_if(|(_, message)| batch_to_pack(message).is_none())
     }
 
-    /// Returns the batch that must be packed before the first queued message can be sent.
+    /// Returns the batch that must be compressed before the first queued message can be sent.
     pub(crate) fn next_batch(&self) -> Option<&RecordBatch> {
         batch_to_pack(&self.waiting.front()?.1)
     }

@@ -28,12 +28,12 @@ use crate::tls::{Identity, MemberName};
 
 /// The network is polled at least this often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of pages in outstanding reads on one lane of a member's connection.
+/// The maximum number of pages in outstanding reads on one stream of a member's connection.
 const MAX_READ_PAGES: u32 = 1024;
 /// The number of bytes read from a stream before checking again whether there is capacity for more.
 const READ_BYTES: usize = 16 << 10;
 
-/// A node's sockets, while its shards are being started.
+/// The network server of a storage node while it is starting. It opens a socket for each shard.
 pub struct NodeServer {
     identity: Identity,
     listen: SocketAddr,
@@ -128,7 +128,7 @@ struct RemoteMember {
     /// Whether this node initiated the connection, in order to request data that it is missing.
     is_outgoing: bool,
     inbound: Arc<InboundQueue>,
-    /// The outstanding page reads, each with its lane and number of pages.
+    /// The outstanding page reads, each with its stream and number of pages.
     pending_reads: BTreeMap<RequestId, (Lane, u32)>,
     pending_pages: [u32; Lane::ALL.len()],
 }
@@ -308,7 +308,7 @@ impl RemoteMember {
         is_new
     }
 
-    /// Returns the lane for a response, which is the lane that its request arrived on.
+    /// Returns the stream for a response, which is the stream that its request arrived on.
     fn response_lane(&mut self, response: &Message) -> Lane {
         let request = match response {
             Message::PageReply(reply) => reply.request,
@@ -331,9 +331,9 @@ fn is_peer_fault(ended: &LinkError) -> bool {
     )
 }
 
-/// Whether a member may send this message on this lane. Only a holder of the writer's certificate may change anything;
-/// peers may only request data that they are missing. Whether a writer is still the current one is decided by its
-/// epoch.
+/// Whether a member may send this message on this stream. Only a holder of the writer's certificate may change
+/// anything; peers may only request data that they are missing. Whether a writer is still the current one is decided by
+/// its epoch.
 fn is_message_allowed(member: MemberName, lane: Lane, message: &Message) -> bool {
     match (member, lane) {
         (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),

@@ -29,8 +29,8 @@ use sha2::{Digest, Sha256};
 use crate::admission::{MemberAllowlist, fingerprint};
 use crate::error::QuicError;
 
-/// The connection versions as ALPN protocol names, newest first. Two members use the first that both support. Release
-/// 0.3.0 uses version 3.
+/// The versions of the connection protocol, as ALPN names, newest first. Two members use the first that both support.
+/// Release 0.3.0 uses version 3.
 const ALPN: [&[u8]; 4] =
     [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
 const AUTHORITY: &str = "ca";
@@ -55,7 +55,7 @@ impl fmt::Display for MemberName {
 }
 
 impl MemberName {
-    /// Parses a name in the format that `DisplayFactory` writes. Returns `None` if it is not a member name.
+    /// Parses a name in the format that `Display` writes. Returns `None` if it is not a member name.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "writer" {
             return Some(Self::Writer);
@@ -95,10 +95,10 @@ pub fn new_authority_key() -> Result<String, QuicError> {
     Ok(KeyPair::generate().map_err(certificate_error)?.serialize_pem())
 }
 
-/// Like [`issue`], but with an authority whose key is stored elsewhere.
+/// Like [`issue_certificates`], but with a certificate authority whose key is stored elsewhere.
 ///
 /// # Errors
-/// Fails like [`issue`], or if the key is invalid.
+/// Fails like [`issue_certificates`], or if the key is invalid.
 pub fn issue_with_key(
     directory: &Path,
     authority_key: &str,
@@ -141,7 +141,8 @@ fn file(directory: &Path, name: &str, kind: &str) -> PathBuf {
     directory.join(format!("{name}.{kind}"))
 }
 
-/// Atomically replaces a file's content. A failure is only logged, because the other copy still has the data.
+/// Atomically replaces the content of a certificate file or its backup. A failure is only logged, because the other of
+/// the two still has the data.
 fn replace(path: &Path, text: &str) {
     let draft = path.with_added_extension(format!("{:x}", std::process::id()));
     let _left_by_a_crash = fs::remove_file(&draft);
@@ -226,7 +227,7 @@ impl Identity {
         &self.allowlist
     }
 
-    /// SHA-256 of its certificate, in hexadecimal.
+    /// Returns the SHA-256 hash of this member's certificate, in hexadecimal.
     pub fn fingerprint(&self) -> String {
         fingerprint(&self.certificate)
     }

@@ -1,8 +1,8 @@
 //! The writer's side of the transport: one socket, with a connection to each shard of each node.
 //!
 //! A thread that has something to send builds and sends the datagrams itself. One background thread receives, runs
-//! timers and connects, and another packs large batches. The lock on the connections is taken before the volume's lock,
-//! and is not held during a system call or while a batch is packed.
+//! timers and connects, and another compresses large batches. The lock on the connections is taken before the volume's
+//! lock, and is not held during a system call or while a batch is compressed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,25 +30,27 @@ use crate::packing::PackingQueue;
 use crate::socket::{IncomingDatagrams, OutgoingDatagrams, Socket};
 use crate::tls::Identity;
 
-/// The maximum number of record bytes fetched from the volume at once, counting every copy.
+/// The maximum number of record bytes that the transport takes from the volume's outgoing queue at once, counting every
+/// copy.
 const MAX_FETCH_BYTES: usize = 4 << 20;
-/// The thread that fetches records packs up to this many bytes itself, which takes about as long as waking the packing
-/// thread.
+/// The maximum number of bytes that a sending thread compresses itself. That takes about as long as waking the
+/// compression thread.
 const INLINE_PACK_BYTES: usize = 32 << 10;
 /// The maximum number of messages queued for one node while it is not connected.
 const MAX_WAITING: usize = 16 * 1024;
-/// How often changed positions are announced, and the writer checks whether it has been fenced.
+/// How often the writer sends a changed VDL and read floor to the nodes, and checks whether it has been fenced.
 const TICK: Duration = Duration::from_millis(250);
 /// The number of ticks after which requests that have made no progress are resent.
 const TICKS_PER_RESEND: u32 = 4;
-/// How often records are sent to the segments outside the leading quorum. This is also the most that a slow or dead
-/// leading segment can add to a commit's latency.
+/// How often records are sent to the segments that are not in the fastest write quorum. This is also the most that a
+/// commit is delayed when a segment of that quorum becomes slow or fails.
 const TRAILING_INTERVAL: Duration = Duration::from_millis(10);
-/// The round-trip time from which a node counts as distant. Nearer nodes get one batch at a time.
+/// The minimum round-trip time at which several batches are kept in flight to a node. Nearer nodes get one batch at a
+/// time.
 const DISTANT_RTT: Duration = Duration::from_micros(400);
-/// Distant nodes get on average at most one batch per this interval, which is about the duration of a flush.
+/// The minimum average interval between batches when several are kept in flight. It is about the duration of a flush.
 const BATCH_INTERVAL: Duration = Duration::from_micros(125);
-/// The maximum number of batches sent to a distant node per round trip.
+/// The maximum number of batches sent to a node per round trip.
 const MAX_BATCHES: usize = 16;
 
 thread_local! {
@@ -65,7 +67,7 @@ struct TransportShared {
     socket: Socket,
     receiver: Receiver,
     connections: Mutex<Connections>,
-    /// Wakes the packing thread.
+    /// The condition variable that wakes the thread which compresses batches.
     packing_needed: Condvar,
     receive_thread_waker: AtomicWaker,
     /// The number of batches that a protection group may have in flight.
@@ -78,16 +80,17 @@ struct Connections {
     endpoint: Endpoint,
     /// The nodes, each with the messages queued until it is connected.
     nodes: Vec<(Dialler, Vec<Message>)>,
-    /// When records are next sent to the trailing segments, or `None` if they have been sent everything.
+    /// When records are next sent to the segments outside the fastest write quorum, or `None` if they have been sent
+    /// everything.
     trailing_deadline: Option<Instant>,
     /// When the receive thread's timer wakes it, or `None` while it is awake.
     wake_at: Option<Instant>,
     loaded: Vec<(NodeId, Message)>,
-    /// The pending fetches from the volume. They are deferred while a batch needs packing, so that the volume's batches
-    /// fill up meanwhile.
+    /// The pending requests to take outgoing messages from the volume. They are deferred while a batch needs
+    /// compressing, so that the volume's batches fill up meanwhile.
     pending_fetches: VecDeque<Pace>,
     packing: PackingQueue,
-    /// The packer, or `None` while a thread is using it.
+    /// The batch compressor, or `None` while a thread is using it.
     packer: Option<BlockCompressor>,
 }
 
@@ -221,7 +224,8 @@ impl TransportShared {
         self.receive_thread_waker.wake();
     }
 
-    /// Sends the messages that `queue` adds. Wakes the receive thread if that set a timer earlier than its next wakeup.
+    /// Sends the messages that `queue` adds. If sending sets a timer that expires before the receive thread's next
+    /// wakeup, that thread is woken.
     fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
         OUTGOING.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
@@ -238,8 +242,8 @@ impl TransportShared {
         });
     }
 
-    /// Runs the pending fetches, and packs up to `pack_bytes`. If more needs packing, the packing thread continues from
-    /// there.
+    /// Takes the pending outgoing messages from the volume, and compresses up to `pack_bytes` of their batches. The
+    /// compression thread handles any remainder.
     fn fetch_and_pack(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
         while connections.packer.is_some() {
             if let Some(batch) = connections.packing.next_batch() {
@@ -257,7 +261,7 @@ impl TransportShared {
         }
     }
 
-    /// Fetches batches from the volume for the connections that are not blocked.
+    /// Takes outgoing batches from the volume for the connections that are not blocked.
     fn fetch(&self, connections: &mut Connections, pace: Pace) {
         let mut loaded = std::mem::take(&mut connections.loaded);
         let Connections { nodes, endpoint, .. } = &*connections;
@@ -280,7 +284,7 @@ impl TransportShared {
         connections.loaded = loaded;
     }
 
-    /// The packing thread's main loop. It sends each batch before it packs the next.
+    /// The compression thread's main loop. It sends each batch before it compresses the next.
     fn run_packing(&self) {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
@@ -292,8 +296,8 @@ impl TransportShared {
     }
 }
 
-/// Packs the batch that queued messages are waiting for, unless another thread is doing so, and then queues them for
-/// sending. The lock is released while packing.
+/// Compresses the batch that queued messages are waiting for, unless another thread is doing so, and then queues them
+/// for sending. The lock is released while compressing.
 fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
     let Some(batch) = connections.packing.next_batch().cloned() else { return };
     let Some(mut packer) = connections.packer.take() else { return };
@@ -313,7 +317,7 @@ impl Connections {
         }
     }
 
-    /// Queues a message for a node. Reads overtake batches that are being packed.
+    /// Queues a message for a node. Reads overtake batches that are being compressed.
     fn queue(&mut self, node: NodeId, message: Message) {
         if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
             self.queue_packed(node, message);

@@ -17,7 +17,8 @@ use crate::error_response::Connector;
 use crate::retry::RetryPolicy;
 use crate::upload::UploadTuning;
 
-/// Enough retries for a busy store's transient errors. [`Client::retrying`] handles longer outages.
+/// The number of immediate retries of a request, which is enough for a busy store's transient errors.
+/// [`Client::with_retries`] handles longer outages.
 const QUICK_RETRIES: usize = 4;
 const QUICK_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ENDPOINT_BYTES: usize = 1024;

@@ -14,7 +14,7 @@ const FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 pub enum Credentials {
     /// The given keys. Each must satisfy [`is_valid_header_value`].
     Keys(AwsCredential),
-    /// `AWS_ACCESS_KEY_ID` and the related environment variables.
+    /// Read `AWS_ACCESS_KEY_ID` and the related environment variables.
     Environment,
     /// The profile `AWS_PROFILE` in `AWS_SHARED_CREDENTIALS_FILE`.
     File,

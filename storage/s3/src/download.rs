@@ -26,7 +26,7 @@ impl Download {
     /// Starts downloading an object.
     ///
     /// # Errors
-    /// As [`Client::retrying`].
+    /// As [`Client::with_retries`].
     pub async fn start(client: &Client, path: &Path) -> Result<Self> {
         let objects = client.objects()?;
         let answer = client.retrying(|| objects.get(path)).await?;
@@ -42,7 +42,7 @@ impl Download {
     /// Returns the next chunk of bytes, or `None` at the end.
     ///
     /// # Errors
-    /// As [`Client::retrying`], and [`Error::Precondition`] if the object has been replaced.
+    /// As [`Client::with_retries`], and [`Error::Precondition`] if the object has been replaced.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>> {
         let mut backoff = Backoff::new();
         loop {

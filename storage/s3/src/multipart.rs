@@ -24,7 +24,7 @@ impl Multipart {
     /// Begins an upload with its first part.
     ///
     /// # Errors
-    /// As [`Client::retrying`].
+    /// As [`Client::with_retries`].
     pub async fn start(client: &Client, path: &Path, part: &PutPayload) -> Result<Self> {
         let attempt = |options: RequestOptions| async move {
             let store = client.store(options)?;
@@ -44,10 +44,10 @@ impl Multipart {
         client.retrying(|| client.upload(part.content_length(), attempt)).await
     }
 
-    /// Adds the next part.
+    /// Uploads the next part.
     ///
     /// # Errors
-    /// As [`Client::retrying`].
+    /// As [`Client::with_retries`].
     pub async fn append(&mut self, part: &PutPayload) -> Result<()> {
         let attempt = |options| self.send(options, part);
         let sent = self.client.retrying(|| self.client.upload(part.content_length(), attempt)).await?;
@@ -58,7 +58,7 @@ impl Multipart {
     /// Completes the upload, creating the object from its parts.
     ///
     /// # Errors
-    /// As [`Client::retrying`].
+    /// As [`Client::with_retries`].
     pub async fn complete(mut self) -> Result<()> {
         let store =
             self.client.store(RequestOptions { has_checksum: self.has_checksum, timeout_doublings: 0 })?;

@@ -10,7 +10,8 @@ use crate::client::{Client, RequestOptions};
 use crate::error_response::{S3ErrorResponse, http_status};
 use crate::retry::transport_error;
 
-/// An upload of this size fits the normal timeout on any link, so a small upload never waits long for a hung store.
+/// The size up to which an upload always uses the normal timeout, which is enough on any link. A small upload therefore
+/// never waits long for a hung store.
 const SMALL_BYTES: usize = 16 << 10;
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -22,8 +23,8 @@ pub(crate) struct UploadTuning {
 }
 
 impl Client {
-    /// Writes a whole object. Retrying is left to the caller, because whether [`Client::retrying`] is safe depends on
-    /// the mode.
+    /// Writes a whole object. Retrying is left to the caller, because whether [`Client::with_retries`] is safe depends
+    /// on the mode.
     ///
     /// # Errors
     /// Any error from the store.
@@ -34,8 +35,9 @@ impl Client {
         self.upload(payload.content_length(), put).await
     }
 
-    /// Performs an upload. Object Lock requires a checksum and some stores reject one, so a rejected upload is tried
-    /// again in the other form. After a timeout, later uploads get twice as long, until one of that size is fast again.
+    /// Performs an upload, and adapts the settings of later ones. Object Lock requires a checksum and some stores
+    /// reject one, so a rejected upload is tried again with the checksum switched on or off. After a timeout, later
+    /// uploads get twice the time, until an upload of that size is fast again.
     pub(crate) async fn upload<T, F: Future<Output = Result<T>>>(
         &self,
         bytes: usize,

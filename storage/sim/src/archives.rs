@@ -73,7 +73,8 @@ enum PendingRequest {
 struct Writer {
     cluster: usize,
     identity: ArchiveWriter,
-    /// Set once the writer is deposed: the log's length at that time, and the time when its process exits.
+    /// Set once another writer has replaced this one: the log's length at that time, and the time when this writer's
+    /// process exits.
     deposed: Option<(usize, u64)>,
     core: Option<OwnershipCore>,
     pending: Option<PendingRequest>,
@@ -94,9 +95,9 @@ struct World {
     clusters: Vec<Cluster>,
     writers: Vec<Writer>,
     objects: Vec<Object>,
-    /// The `ClusterHome` of each folder's first owner.
+    /// The cluster identity of each archive folder's first owner.
     homes: BTreeMap<u64, ClusterHome>,
-    /// The folders in which an owner's departure was ever recorded.
+    /// The archive folders in which it was ever recorded that their cluster stopped using them.
     departed: BTreeSet<u64>,
 }
 

@@ -54,7 +54,7 @@ impl World {
         self.schedule(delay_us, Event::Probe);
     }
 
-    /// Handles the response to a probe.
+    /// Checks the records that a segment returned to the simulation's request for its whole log.
     pub(crate) fn on_probe_response(&mut self, host: usize, message: &Message) {
         // Only scripts send requests in another segment's name.
         if matches!(message, Message::Images(offer) if offer.from != offer.to.segment) {

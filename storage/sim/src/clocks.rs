@@ -45,7 +45,7 @@ struct World {
     /// Every clock reading, with the true time at which it was taken.
     readings: Vec<(Stamp, i64)>,
     ticks: Vec<Tick>,
-    /// The true times of restarts at which the clock had jumped forward, and the true time of the last restart or jump.
+    /// The true times of the restarts at which the wall clock had jumped forward.
     skewed_restarts_us: Vec<i64>,
     steady_since_us: i64,
 }

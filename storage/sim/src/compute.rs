@@ -55,12 +55,12 @@ pub struct Compute {
     pub epoch: VolumeEpoch,
     /// Whether the process is running.
     pub is_alive: bool,
-    /// The interval between its ticks, at which it resends lost messages.
+    /// The interval between the process's ticks, at which it resends lost messages.
     pub tick_us: u64,
     recovery: RecoveryCore,
     has_decided: bool,
-    /// Whether the writer sends only to the leading quorum between ticks, as it does over a network. Otherwise it
-    /// always sends to all segments.
+    /// Whether the writer sends only to the fastest write quorum of segments between ticks, as it does over a network.
+    /// Otherwise it always sends to all segments.
     pub is_paced: bool,
     /// Whether a tick has occurred since the writer last sent.
     pub has_ticked: bool,
@@ -82,8 +82,8 @@ pub struct Compute {
     pub members: MembershipCore,
     /// The time when the process started.
     pub started_us: u64,
-    /// Whether the metadata store has been rolled back. A recovery decision is then not binding until sealing is
-    /// complete.
+    /// Whether the metadata store has been rolled back. A recovery's choice of VDL is then not final until it has
+    /// finished sealing the segments.
     pub may_have_stale_metadata: bool,
     /// Whether some of the process's records discard their page.
     pub has_discards: bool,
@@ -93,7 +93,7 @@ pub struct Compute {
 /// The effect of a message on a compute process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageOutcome {
-    /// Nothing of interest happened.
+    /// The message changed nothing that the simulation tracks.
     Nothing,
     /// The VDL advanced. The value is the number of MTRs spanning several groups that became durable.
     VdlAdvanced(u64),

@@ -80,8 +80,8 @@ impl World {
         self.schedule(for_us, Event::Unblock(id));
     }
 
-    /// Randomly cuts a recovering process off from some segments, while the old writer can still reach them and does
-    /// not learn of the recovery. The worst case is to cut it off from the most advanced segments.
+    /// Randomly cuts a recovering process off from some segments, while the old writer can still reach them and remains
+    /// unaware of the recovery. The worst case is to cut it off from the segments with the most records.
     pub(crate) fn partition_recovery(&mut self, epoch: redoubt_page::VolumeEpoch) {
         let is_on = self.plan.strength(Fault::Partition) + self.plan.strength(Fault::OneWay) > 0;
         if self.is_healing || !is_on || self.fault_rng.permille(300) {
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// Like `wipe`, but regardless of how many hosts are damaged.
+    /// Wipes a host's disk, regardless of how many hosts are damaged already. Its node restarts empty.
     pub(crate) fn lose_disk(&mut self, host: usize) {
         self.coverage.hit("disk wiped");
         self.trace_major(&Party::Host(host), format_args!("loses its disk"));

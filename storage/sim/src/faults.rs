@@ -15,7 +15,7 @@ macro_rules! faults {
         pub enum Fault { $($(#[$doc])* $name,)* }
 
         impl Fault {
-            /// All kinds.
+            /// All kinds of fault.
             pub const ALL: &'static [Fault] = &[$(Fault::$name,)*];
 
             /// Returns the fault's name in traces and on the command line.
@@ -39,9 +39,9 @@ faults! {
     Duplicate "duplicate" mean_ms 0,
     /// A message is delayed, so that later messages overtake it.
     Delay "delay" mean_ms 0,
-    /// Some parties are cut off from the others in both directions.
+    /// Some hosts or compute processes are cut off from the others in both directions.
     Partition "partition" mean_ms 150,
-    /// Messages between two parties are blocked in one direction only.
+    /// Messages between two hosts or compute processes are blocked in one direction only.
     OneWay "one-way" mean_ms 60,
     /// A host is killed and restarted. Its unflushed writes are lost, kept or torn.
     Kill "kill" mean_ms 80,
@@ -80,15 +80,15 @@ impl fmt::Display for Fault {
 pub struct FaultPlan {
     strength: BTreeMap<Fault, u64>,
     /// Whether the logs are small enough to wrap around. Nodes do not yet send pages in place of records that they have
-    /// recycled, so a segment that is more than one log behind cannot catch up. These seeds therefore have no faults
-    /// that cause such a lag. Only these seeds have full disks, on which nodes free whatever they can.
+    /// recycled, so a segment that lags by more than a log's capacity cannot catch up. These seeds therefore have no
+    /// faults that cause such a lag. Only these seeds have full disks, on which nodes free whatever they can.
     pub has_small_logs: bool,
     /// Whether all nodes share one small log, as in an embedded cluster. Segments that share a log never fall behind by
     /// more than it contains, so their host may be killed while it wraps around.
     pub shares_log: bool,
     /// Whether a script drives the run. It then has no random faults, one host per node, and several groups.
     pub is_scripted: bool,
-    /// Whether nodes 3 to 5 have tail segments. Each node then has its own host.
+    /// Whether nodes 3 to 5 have tail (log-only) segments. Each node then has its own host.
     pub has_tails: bool,
     /// Whether there are six spare hosts, which start without segments.
     pub has_spares: bool,
@@ -249,8 +249,8 @@ impl Coverage {
     }
 }
 
-/// The events that must occur in a sufficiently long range of seeds for the range to prove anything: every fault, and
-/// every situation that the protocol exists to handle.
+/// The events that must each occur at least once in a long range of seeds, or the range has not tested enough: every
+/// fault, and every situation that the protocol exists to handle.
 pub const REQUIRED_EVENTS: &[&str] = &[
     "message lost",
     "message duplicated",

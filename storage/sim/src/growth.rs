@@ -1,6 +1,7 @@
-//! Simulates volume growth, repair, surveys and recovery for one seed, using the protocol's real state machines. The
-//! metadata store fails and may be restored from any backup at any time. Nodes go down and lose their disks, messages
-//! are lost or delayed, and deposed writers keep running.
+//! Simulates adding protection groups to a volume (growth), repair, rebuilding the layout from the nodes (a survey) and
+//! recovery for one seed, using the protocol's real state machines. The metadata store fails and may be restored from
+//! any backup at any time. Nodes go down and lose their disks, messages are lost or delayed, and replaced writers keep
+//! running.
 
 /// Returns the given state machine with the run's bug injected.
 macro_rules! with_injected_bug {
@@ -52,7 +53,8 @@ struct World {
     wipes_disks: bool,
     /// A scripted step that runs at each tick in place of random faults, until it finishes.
     prelude: Option<fn(&mut World)>,
-    /// Until this tick a recovering process is frozen, and writers grow the volume more often without its knowledge.
+    /// Until this tick, writers add protection groups more often, while a recovering process is frozen and so misses
+    /// those changes.
     fast_growth_until: u64,
     /// Every segment that has been in a writer's membership.
     used_segments: BTreeSet<SegmentId>,
@@ -72,7 +74,7 @@ struct World {
     committed_at: u64,
 }
 
-/// Runs the growth simulation for one seed. Prints a trace if `REDOUBT_TRACE` is set.
+/// Runs the simulation of adding protection groups to a volume for one seed. Prints a trace if `REDOUBT_TRACE` is set.
 ///
 /// # Errors
 /// Fails if a commit or a group is lost, an epoch is used twice, a read is wrong, or the volume does not recover in the
@@ -206,7 +208,8 @@ impl World {
         }
     }
 
-    /// Injects a random fault. Backups and pauses occur mostly during a growth or a recovery.
+    /// Injects a random fault. Backups and pauses occur mostly while a protection group is being added or a recovery is
+    /// running.
     fn inject_fault(&mut self) {
         let is_busy = |process: &Process| process.growth.is_some() || process.recovery.is_some();
         let busy =
@@ -243,16 +246,17 @@ impl World {
         }
     }
 
-    /// Randomly decides to freeze a process at a critical step. Returns when it resumes and the store's contents at
-    /// that step, which it continues with.
+    /// Randomly decides whether to freeze a process at a critical step. If so, returns the time at which it resumes,
+    /// and the metadata store's current contents, on which it will then act although they may be stale.
     fn maybe_freeze(&mut self, permille: u64) -> Option<(u64, StoreBackup<StoredValue>)> {
         let longest = if self.rng.permille(300) { 12 } else { 150 };
         (self.is_faulty() && !self.opened.is_empty() && self.prelude.is_none() && self.rng.permille(permille))
             .then(|| (self.now + self.rng.between(longest / 3, longest), self.store.backup()))
     }
 
-    /// A scripted start for some seeds. Two spares become active while a zone is down. As soon as the volume has grown,
-    /// those spares and another zone go down instead, and the store is rolled back to before all this.
+    /// A scripted start for some seeds. Two spare nodes become active while a zone is down. As soon as a protection
+    /// group has been added, those spares and another zone go down instead, and the metadata store is rolled back to
+    /// before all this.
     fn grow_onto_spares_then_roll_back(&mut self) {
         let has_grown = self.grown_at > 0;
         for (at, node) in self.nodes.iter_mut().enumerate() {
@@ -269,9 +273,9 @@ impl World {
         }
     }
 
-    /// A scripted start for some seeds. A new group is activated on node 0 only, and a survey writes it to the store.
-    /// The store is rolled back, and a writer recreates the group without node 0 and commits to it. Then the store is
-    /// restored to the state that has the abandoned group.
+    /// A scripted start for some seeds. A new protection group is activated on node 0 only, and a process that rebuilds
+    /// the layout from the nodes writes it to the metadata store. The store is rolled back, and a writer recreates the
+    /// group without node 0 and commits to it. Then the store is restored to the state that has the abandoned group.
     fn abandon_a_group(&mut self) {
         let (pg, stage) = (PgId::new(1), self.backups.len());
         let is_active = |held: &Segment| held.core.control().history.epoch() > VolumeEpoch::ZERO;

@@ -26,7 +26,8 @@ struct WrittenRecord {
 #[derive(Clone, Debug, Default)]
 struct ReportedState {
     promised: VolumeEpoch,
-    /// For each history epoch, the lowest and highest SCL in the last batch of messages that reported one.
+    /// For each epoch of truncation history, the lowest and highest SCL in the last batch of messages that reported
+    /// one.
     scl: BTreeMap<VolumeEpoch, (Lsn, Lsn)>,
     joined: bool,
 }
@@ -34,10 +35,10 @@ struct ReportedState {
 impl ReportedState {
     /// Checks that the reports from one batch of messages are consistent with the earlier ones, and merges them in.
     ///
-    /// A history may be reverted. If a recovery finds it on some segments and knows that its writer never opened the
-    /// volume, the recovery overwrites it with its own base history (rule 6 of the protocol). Records that the later
-    /// history truncated do not come back. The SCL may then be lower than it was under the earlier history, but not
-    /// lower than under the later one.
+    /// A truncation history may be reverted. If a recovery finds it on some segments and knows that its writer never
+    /// opened the volume, the recovery overwrites it with its own base history (rule 6 of the protocol). Records that
+    /// the later history truncated do not come back. The SCL may then be lower than it was under the earlier history,
+    /// but not lower than under the later one.
     fn check_and_merge(&mut self, segment: SegmentId, new: ReportedState) {
         for (history, (scl, _)) in &new.scl {
             let later = (Bound::Excluded(*history), Bound::Unbounded);
@@ -59,7 +60,7 @@ impl ReportedState {
 /// The ground truth of a run, against which all invariants are checked.
 #[derive(Debug, Default)]
 pub struct GroundTruth {
-    /// The VDL of each recovery's first decision, which is based on the fewest reports.
+    /// The VDL that each recovery chose first, when it had the fewest segment reports.
     first_decisions: BTreeMap<VolumeEpoch, Lsn>,
     /// Every record that was ever assigned an LSN.
     written: BTreeMap<Lsn, WrittenRecord>,
@@ -73,12 +74,12 @@ pub struct GroundTruth {
     /// The highest LSN that each writer has reported to its clients as durable.
     acknowledged: BTreeMap<VolumeEpoch, Lsn>,
     vcl: BTreeMap<VolumeEpoch, Lsn>,
-    /// The VDL and history with which each epoch opened the volume.
+    /// The VDL and truncation history with which each epoch opened the volume.
     opened: BTreeMap<VolumeEpoch, (Lsn, Arc<TruncationHistory>)>,
     reported: BTreeMap<SegmentId, ReportedState>,
     /// Segments whose disk was damaged. They may have lost what they reported earlier.
     damaged: BTreeSet<SegmentId>,
-    /// Segments that have left their groups. They may also have dropped what they reported earlier.
+    /// Segments that have left their protection groups. They may have dropped records that they reported earlier.
     retired: BTreeSet<SegmentId>,
 }
 
@@ -188,12 +189,12 @@ impl GroundTruth {
         mine.find(|lsn| self.survives_in(history, **lsn)).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a record is part of the volume that has this history.
+    /// Whether a record is part of the volume that has this truncation history, that is, no recovery has truncated it.
     fn survives_in(&self, history: &TruncationHistory, lsn: Lsn) -> bool {
         !history.is_truncated(lsn) && self.written[&lsn].epoch <= history.epoch()
     }
 
-    /// Returns a page as of a read point, in the volume that has this history.
+    /// Returns a page as of a read point, in the volume that has this truncation history.
     pub fn page_at(&self, history: &TruncationHistory, page: PageId, at: Lsn) -> Page {
         let mut of_page = self.lsns_by_page.get(&page).into_iter().flat_map(|of| of.range(..=at).rev());
         let newest = of_page.find(|lsn| self.survives_in(history, **lsn));
@@ -286,8 +287,8 @@ impl GroundTruth {
         assert!(acknowledged > Lsn::ZERO, "epoch {epoch} had nothing acknowledged after everything healed");
     }
 
-    /// Asserts that every MTR that any writer acknowledged survives in this history. Returns the number of records that
-    /// do not survive.
+    /// Asserts that no MTR that any writer acknowledged is truncated by this history. Returns the number of records
+    /// that it does truncate.
     pub fn check_survivors(&self, history: &TruncationHistory) -> u64 {
         for (writer, acknowledged) in &self.acknowledged {
             for (lsn, written) in self.written.range(..=*acknowledged) {
@@ -303,7 +304,7 @@ impl GroundTruth {
         self.lsns_by_page.keys().copied()
     }
 
-    /// Returns the epoch and history with which the volume was last opened.
+    /// Returns the epoch and truncation history with which the volume was last opened.
     pub fn newest_history(&self) -> Option<(VolumeEpoch, Arc<TruncationHistory>)> {
         self.opened.last_key_value().map(|(epoch, (_, history))| (*epoch, Arc::clone(history)))
     }

@@ -13,7 +13,7 @@ use crate::metadata_store::{SimulatedStore, StoreFaults, StoreResponse};
 use crate::party::Party;
 use crate::world::{World, ZONES};
 
-/// The timeout passed to `MembershipCore::new`.
+/// The timeout of the state machine that replaces and repairs segments, passed to `MembershipCore::new`.
 pub(crate) const MEMBERSHIP_TIMEOUT_MS: u64 = 300;
 
 /// The simulated cluster metadata: the current writer epoch and the groups' memberships. The memberships are in a store
@@ -28,7 +28,7 @@ pub(crate) struct Metadata {
     pub(crate) memberships: Vec<Arc<Membership>>,
     /// Every membership that the store has ever contained, with the volume epoch at which it first appeared.
     published: Vec<(PgId, Arc<Membership>, VolumeEpoch)>,
-    /// The node of every segment in those memberships.
+    /// The node of every segment that has been in any stored membership.
     pub(crate) nodes: BTreeMap<SegmentId, NodeId>,
 }
 

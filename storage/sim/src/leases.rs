@@ -25,7 +25,8 @@ const WRITE_QUORUM: usize = 4;
 const FAULTS_END_MS: u64 = 6000;
 /// The end of the second phase, which has no faults. From then on, one writer must serve without interruption.
 const HEALED_MS: u64 = 8000;
-/// The third phase has all kinds of store faults until this time, and then none until `PARTITION_MS`.
+/// The end of the metadata store's faults in the run's third phase. There are then no faults until
+/// `PARTITION_START_MS`.
 const STORE_FAULTS_END_MS: u64 = 9000;
 const PARTITION_MS: u64 = 10_000;
 /// The end of the fourth phase, in which the routers are cut off from each other.

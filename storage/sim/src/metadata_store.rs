@@ -13,15 +13,16 @@ const RNG_STREAM: u64 = 0xe7cd;
 /// The probability of each store fault, per thousand requests. The default has no faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoreFaults {
-    /// The request is lost and has no effect.
+    /// The probability that a request is lost and has no effect.
     pub lost_request: u64,
-    /// The request takes effect, but the response is lost and the caller times out.
+    /// The probability that a request takes effect, but the response is lost and the caller times out.
     pub lost_response: u64,
-    /// The request takes effect after its caller has timed out, possibly after that caller's later requests.
+    /// The probability that a request takes effect after its caller has timed out, possibly after that caller's later
+    /// requests.
     pub late_request: u64,
-    /// The store serves no requests for up to ten timeouts, then applies the queued ones.
+    /// The probability that the store serves no requests for up to ten timeouts, and then applies the queued ones.
     pub hang: u64,
-    /// The store reverts to an earlier state, including its revisions.
+    /// The probability that the store reverts to an earlier state, including its revisions.
     pub rollback: u64,
 }
 

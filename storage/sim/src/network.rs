@@ -12,7 +12,7 @@ use crate::rng::Rng;
 /// The bandwidth of a link, before any slowdown.
 const BYTES_PER_US: u64 = 1000;
 
-/// A rule that blocks messages in one direction between two parties.
+/// A rule that blocks messages in one direction between two endpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockRule {
     /// The ID shared by rules that are removed together.
@@ -34,11 +34,11 @@ pub struct Network {
     delay_permille: u64,
     latency_us: u64,
     slowdown: u64,
-    /// For each direction of a slow link, the time until which it is busy with queued copies.
+    /// For each direction of a slow link, the time until which it is busy with queued transfers of records or pages.
     busy_until_us: BTreeMap<(Party, Party), u64>,
     blocks: Vec<BlockRule>,
     next_block: u64,
-    /// Whether to drop `Append` messages that carry only positions and no records.
+    /// Whether to drop `Append` messages that carry only positions such as the VDL, and no records.
     pub drops_position_updates: bool,
     /// A segment to which the writer's records are not delivered.
     pub drops_records_to: Option<SegmentId>,
@@ -70,8 +70,8 @@ impl Network {
         }
     }
 
-    /// Decides the fate of one message. Returns its delay, or `None` if it is lost, and the delay of its duplicate, if
-    /// any.
+    /// Decides what happens to one message. Returns its delay, or `None` if it is lost, and the delay of its duplicate,
+    /// if any.
     pub fn send(&mut self, coverage: &mut Coverage) -> (Option<u64>, Option<u64>) {
         if self.rng.permille(self.loss_permille) {
             coverage.hit("message lost");
@@ -167,14 +167,15 @@ impl Network {
         self.blocks.push(BlockRule { id, from, to, pg, is_one_way: true, is_bulk_only: false });
     }
 
-    /// Blocks a group's records and pages between two parties, in both directions. Other messages still pass.
+    /// Blocks a protection group's records and pages between two endpoints, in both directions. Other messages still
+    /// pass.
     pub fn block_bulk(&mut self, id: u64, a: Party, b: Party, pg: PgId) {
         for (from, to) in [(a, b), (b, a)] {
             self.blocks.push(BlockRule { id, from, to, pg: Some(pg), is_one_way: false, is_bulk_only: true });
         }
     }
 
-    /// Blocks messages between two parties, in both directions.
+    /// Blocks messages between two endpoints, in both directions.
     pub fn block(&mut self, id: u64, a: Party, b: Party, pg: Option<PgId>) {
         for (from, to) in [(a, b), (b, a)] {
             self.blocks.push(BlockRule { id, from, to, pg, is_one_way: false, is_bulk_only: false });

@@ -14,14 +14,14 @@ pub enum Party {
     Compute(VolumeEpoch),
     /// The simulation itself, when it requests status directly from a host, bypassing the network.
     Status(usize),
-    /// Like `Status`, but for the checkers' probes.
+    /// The simulation itself, when it requests a host's records to check them, bypassing the network.
     Probe(usize),
 }
 
 const KIND_STRIDE: u64 = 1 << 40;
 
 impl Party {
-    /// Returns the `Origin` by which nodes identify this party.
+    /// Returns the sender ID by which nodes identify this endpoint.
     pub fn origin(self) -> Origin {
         Origin::new(match self {
             Party::Compute(epoch) => epoch.get(),
@@ -31,7 +31,7 @@ impl Party {
         })
     }
 
-    /// Returns the party that an `Origin` identifies.
+    /// Returns the endpoint that a sender ID identifies.
     pub fn from_origin(origin: Origin) -> Party {
         let (kind, at) = (origin.get() / KIND_STRIDE, origin.get() % KIND_STRIDE);
         match kind {

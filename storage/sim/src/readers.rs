@@ -1,6 +1,7 @@
-//! Simulates readers for one seed: the reader state machine and the writer's roster, over a model of the volume.
-//! Frames, reports and fetched pages are delayed, readers pause, and writers exit with records that are not durable. A
-//! reader that the writer has dropped may be unaware of it, and a new writer may or may not inherit any given reader.
+//! Simulates readers for one seed: the reader state machine and the writer's list of readers, over a model of the
+//! volume. Frames, reports and fetched pages are delayed, readers pause, and writers exit with records that are not
+//! durable. A reader that the writer has dropped may be unaware of it, and a new writer may or may not inherit any
+//! given reader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -149,8 +150,8 @@ struct World {
 }
 
 impl World {
-    /// Simulates a new writer, which truncates the records that are not durable and sends the readers the rest from the
-    /// nodes.
+    /// Simulates a new writer. It truncates the records that are not durable, and sends the readers the durable records
+    /// that they lack, from the storage nodes.
     fn change_writer(&mut self, now_ms: u64) -> Result<(), String> {
         let log = &mut self.log;
         log.records.retain(|lsn, _| *lsn <= log.vdl);

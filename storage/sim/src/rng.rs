@@ -1,7 +1,7 @@
 //! Seeded random numbers. Each part of a run uses its own stream, so that disabling one kind of fault does not change
 //! the numbers that the others get.
 
-/// SplitMix64 (Steele and others, OOPSLA 2014).
+/// A seeded random number generator: SplitMix64 (Steele and others, OOPSLA 2014).
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 

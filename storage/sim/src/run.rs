@@ -36,7 +36,7 @@ pub struct Options {
     pub bugs: SimBugs,
     /// The script to run in place of random faults, if any.
     pub script: Option<Script>,
-    /// Whether three of the six segments are tail segments.
+    /// Whether three of the six segments are tail (log-only) segments.
     pub has_tails: bool,
     /// Whether all nodes share one small log, as in an embedded cluster, on a disk that also suffers corruption.
     pub shares_log: bool,
@@ -44,7 +44,7 @@ pub struct Options {
     pub offloads_page_work: bool,
     /// Whether writers keep several batches in flight, as they do across zones.
     pub is_pipelined: bool,
-    /// Whether to end the run with the check of idle groups.
+    /// Whether the run ends by checking that idle protection groups stop receiving messages.
     pub checks_idle_groups: bool,
     /// The number of segments in each group. Scripts and tail segments require six.
     pub copies: redoubt_protocol::Copies,
@@ -53,7 +53,7 @@ pub struct Options {
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The seed.
+    /// The seed of the run.
     pub seed: u64,
     /// The faults that were enabled.
     pub plan: FaultPlan,

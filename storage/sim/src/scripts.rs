@@ -28,8 +28,8 @@ pub enum Script {
     /// Two of the three full segments are down while logs wrap around and writers change. Then the third loses its
     /// disk.
     FullSegmentsAway,
-    /// A writer sends its batches only to the leading quorum, peers cannot gossip, and one node after another becomes
-    /// unresponsive.
+    /// A writer sends its batches only to the fastest write quorum of segments, peers cannot gossip, and one node after
+    /// another becomes unresponsive.
     LeadersFallSilent,
     /// Another process takes a new epoch while the writer is creating a segment, and no segment learns of that epoch.
     DeposedWhileReplacing,
@@ -50,7 +50,8 @@ pub enum Script {
     AwayForARound,
     /// In an idle embedded cluster a segment lags, and its request for a neighbour's next pages is lost.
     EmbeddedRequestLost,
-    /// Like `EmbeddedRequestLost`, but the pages are relayed by a recovery that then dies.
+    /// In an idle embedded cluster a segment lags, and the recovery that relays a neighbour's pages to it dies during
+    /// the transfer.
     EmbeddedDonorGone,
 }
 

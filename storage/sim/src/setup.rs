@@ -14,7 +14,7 @@ use crate::layout::MEMBERSHIP_TIMEOUT_MS;
 use crate::party::Party;
 use crate::world::{Event, NODES, World, ZONES};
 
-/// The number of hot pages in each group, in runs with cold pages.
+/// The number of frequently changed pages in each protection group, in runs where the other pages rarely change.
 const HOT_PAGES: u64 = 4;
 /// The share of changes, per thousand, that may go to any page rather than only to a hot one.
 const COLD_PERMILLE: u64 = 50;

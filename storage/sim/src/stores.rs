@@ -1,5 +1,5 @@
-//! Tests one real page store against a model. It merges, discards, cleans and migrates under crashes, torn writes,
-//! corruption and full disks.
+//! Tests one real page store against a model. The store merges deltas, discards pages, collects garbage and migrates
+//! its format under crashes, torn writes, corruption and full disks.
 
 mod device;
 mod version_1;
@@ -30,7 +30,8 @@ const FILE: &str = "pages";
 const STORE_ID: u64 = 77;
 const SEGMENT: SegmentId = SegmentId::new(9);
 const STEPS: usize = 120;
-/// The most space that a store without page images may use: its spare, open and growing extents of 64 KiB.
+/// The most space that a store without page images may use. It covers the 64 KiB extents that the store keeps in
+/// reserve, is filling, or has allocated in advance.
 const MAX_EMPTY_STORE_BYTES: u64 = 28 << 16;
 
 type CheckResult<T = ()> = Result<T, Box<dyn Error>>;

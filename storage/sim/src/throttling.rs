@@ -14,12 +14,12 @@ use crate::run::SimBugs;
 
 const MB: u64 = 1 << 20;
 const STEP_US: u64 = 50;
-/// Each phase warms up for `WARM_UP_US` and is then measured for `MEASURED_US`.
+/// How long each phase of the simulation runs before it is measured.
 const WARM_UP_US: u64 = 7_000_000;
 const MEASURED_US: u64 = 5_000_000;
 const MAX_UNACKED_BYTES: u64 = 32 * MB;
 const MAX_WRITE_BYTES: u64 = 4 * MB;
-/// A bulk writer can append up to 320 MB per second, and a small transaction starts every 2 ms.
+/// The bytes that a bulk writer appends in one step, which allows up to 320 MB per second.
 const BULK_STEP_BYTES: u64 = 16 << 10;
 const SMALL_BYTES: u64 = 600;
 const SMALL_INTERVAL_US: u64 = 2_000;
@@ -44,7 +44,7 @@ struct Phase {
     archive_mb_per_s: u64,
     bulk_writers: usize,
     has_commits: bool,
-    /// The total bytes that additional light sessions append in each step.
+    /// The total bytes that additional sessions with few writes append in each step.
     light_session_bytes: u64,
     /// The maximum allowed 99th percentile of the latency of small commits.
     p99_us: u64,
@@ -131,7 +131,7 @@ struct Model {
     throttle: Throttle,
     now_us: u64,
     appended: u64,
-    /// The positions up to which the log has been sent, consumed by the write loop, acknowledged, and archived.
+    /// The LSN up to which the log has been sent to the storage nodes.
     sent: u64,
     written: u64,
     vdl: u64,

@@ -6,9 +6,9 @@ use std::ops::Range;
 use redoubt_protocol::InjectedBug;
 use redoubt_sim::{FlushBug, Options, Script, SimBugs, Trace, run, run_leases, run_readers};
 
-/// The first of the seeds that pass in `tests/sim/clean.rs`.
+/// The seeds that are tried for each injected bug. They pass without the bug, in `tests/sim/clean.rs`.
 const SEEDS: Range<u64> = 0..40;
-/// The seeds of each script that pass in `tests/sim/scripts.rs`.
+/// The seeds of each script that are tried for each injected bug. They pass without the bug, in `tests/sim/scripts.rs`.
 const SCRIPT_SEEDS: Range<u64> = 0..20;
 
 /// Returns the first seed in the range that fails with the given bugs injected. No seed in these ranges fails without

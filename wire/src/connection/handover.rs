@@ -82,8 +82,8 @@ impl<S: Transport> Connection<S> {
         self.handover
     }
 
-    /// Prepares a connection that was handed over to this instance. Notifications may have been queued for it before it
-    /// could be woken.
+    /// Prepares a connection that was handed over to this instance, and wakes it. Notifications may have been queued
+    /// for it before it could be woken.
     pub(crate) fn resume(&mut self) {
         self.connect_notices();
         self.output.input().wakeup.raise();

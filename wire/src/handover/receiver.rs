@@ -34,7 +34,7 @@ pub struct EndedSessions {
 pub struct Manifest {
     /// A random ID of the handover.
     pub(super) number: u64,
-    /// The number of sessions in transit. `lock_holders` is how many of them hold advisory locks.
+    /// The number of sessions that are being handed over.
     pub(super) sessions: usize,
     pub(super) lock_holders: usize,
     /// How many of the sessions LISTEN on a channel. Release 0.5.0 does not send this.
@@ -48,8 +48,8 @@ impl Manifest {
     }
 }
 
-/// The state of an incoming handover. Advisory locks stay frozen while the expected manifest has lock holders
-/// outstanding, and notifications are retained while it has listeners outstanding.
+/// The state of an incoming handover of sessions. Advisory locks stay frozen until all sessions that hold some have
+/// arrived, and notifications are retained until all listening sessions have arrived.
 #[derive(Default)]
 pub(crate) struct HandoverReceiver {
     expected: Mutex<Option<Manifest>>,
@@ -66,7 +66,8 @@ impl MoveReport {
 }
 
 impl HandoverReceiver {
-    /// Sets the expected manifest. Lock holders and listeners of the previous manifest that arrive later are rejected.
+    /// Sets which handover this instance expects. If sessions of the previous handover arrive later, those that hold
+    /// advisory locks or LISTEN are rejected.
     pub(crate) fn set_expected(&self, instance: &Instance, manifest: Option<Manifest>) {
         let mut expected = self.expected.lock();
         match &manifest {
@@ -86,8 +87,8 @@ impl HandoverReceiver {
         self.changed.notify_all();
     }
 
-    /// Resumes a session and counts it in the report. A session that holds locks or listens is accepted only while its
-    /// own manifest is still expected.
+    /// Resumes a handed-over session and counts it in the report. A session that holds advisory locks or listens is
+    /// accepted only while its handover is still the expected one.
     pub(crate) fn resume_session(
         &self,
         instance: &Arc<Instance>,
@@ -136,8 +137,8 @@ impl HandoverReceiver {
         session
     }
 
-    /// Waits until all sessions have arrived, or none has arrived for `timeout`. Returns `None` if the manifest has
-    /// been replaced.
+    /// Waits until all sessions of a handover have arrived, or none has arrived for `timeout`. Returns `None` if
+    /// another handover has begun meanwhile.
     pub(crate) fn finish(
         &self,
         instance: &Instance,

@@ -53,7 +53,7 @@ impl AddressMatch {
         })
     }
 
-    /// Address and mask, for `pg_hba_file_rules`.
+    /// Returns the address and mask as `pg_hba_file_rules` shows them.
     pub(super) fn describe(self) -> (String, Option<String>) {
         match self {
             Self::All => ("all".into(), None),

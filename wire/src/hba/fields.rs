@@ -29,7 +29,7 @@ impl Token {
     }
 }
 
-/// The fields of each record, with the number of its first line.
+/// Splits a file's text into records (logical lines). Returns each record's first line number and its fields.
 pub(super) fn records(text: &str) -> Vec<(i32, Vec<Field>)> {
     let (mut records, mut lines) = (Vec::new(), (1..).zip(text.lines()));
     while let Some((number, first)) = lines.next() {

@@ -54,7 +54,8 @@ impl TrafficKeys {
         Some(self.sequence - 1)
     }
 
-    /// Whether the key may protect only one more record: a key update, or an alert.
+    /// Whether the key has reached its usage limit, so that it may protect only one more record: a key update, or an
+    /// alert.
     pub(super) fn is_exhausted(&self, suite: SupportedCipherSuite) -> bool {
         let common = match suite {
             SupportedCipherSuite::Tls12(suite) => &suite.common,

@@ -13,23 +13,24 @@ use std::io;
 use tokio::io::ReadBuf;
 
 const MIN_READ_BYTES: usize = 4096;
-/// No more warning alerts are queued for a client that has left this much unread, because they would accumulate.
+/// The amount of unsent data above which no more warning alerts are queued. They would otherwise accumulate for a
+/// client that does not read.
 const MAX_UNSENT_BYTES: usize = 128 * 1024;
-/// Types of handshake messages.
+/// The handshake message type of ClientHello.
 const CLIENT_HELLO: u8 = 1;
 const KEY_UPDATE: u8 = 24;
 /// The size of a handshake message's header: type and length.
 const HANDSHAKE_HEADER_BYTES: usize = 4;
-/// The levels of alerts.
+/// The level of a warning alert.
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// The cryptographic state that both ends share.
+/// The cryptographic state of a TLS connection, for both directions.
 #[derive(Serialize, Deserialize)]
 struct RecordState {
     receiving: TrafficKeys,
     sending: TrafficKeys,
-    /// The beginning of a KeyUpdate that spans records.
+    /// The part received so far of a KeyUpdate message that spans records.
     handshake: Vec<u8>,
     /// Whether the client has requested a key update. It is sent before the next data, so that many requests need only
     /// one response.
@@ -50,9 +51,9 @@ pub(crate) struct MovedTls {
 /// over in the middle of one.
 #[derive(Default, PartialEq)]
 struct Fragments {
-    /// The first byte of an alert.
+    /// The level (first byte) of an alert whose second byte has not arrived yet.
     alert_level: Option<u8>,
-    /// The number of bytes of a ClientHello received so far. `hello_body_bytes` is the length from its header.
+    /// The number of bytes of a renegotiation ClientHello received so far.
     hello_received_bytes: usize,
     hello_body_bytes: usize,
 }
@@ -101,7 +102,8 @@ impl MovableRecordLayer {
         })
     }
 
-    /// Whether the connection is open, and all that was encrypted has been sent.
+    /// Whether the record layer can be suspended for a handover: the connection is open, and all encrypted data has
+    /// been sent.
     pub(super) fn can_suspend(&self) -> bool {
         self.ended_by.is_none()
             && !self.is_read_closed
@@ -139,7 +141,7 @@ impl MovableRecordLayer {
         if output.remaining() < room { Ok(true) } else { self.check().map(|()| true) }
     }
 
-    /// Encrypts data into `unsent`.
+    /// Encrypts data, and queues the records for sending.
     pub(super) fn write(&mut self, data: &[u8]) -> io::Result<()> {
         for piece in data.chunks(MAX_RECORD_BYTES - HEADER_BYTES) {
             if self.state.owes_key_update || self.state.sending.is_exhausted(self.suite) {

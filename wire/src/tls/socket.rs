@@ -49,8 +49,8 @@ impl TlsSocket {
         Pin::new(stream)
     }
 
-    /// Logs the connection's first TLS error. Both record layers report those as `InvalidData`. Socket errors are not
-    /// logged.
+    /// Logs the connection's first TLS error. Both TLS implementations report such errors as `InvalidData`. Socket
+    /// errors are not logged.
     fn log_error<T>(&mut self, result: &Poll<io::Result<T>>) {
         if let Poll::Ready(Err(error)) = result
             && error.kind() == io::ErrorKind::InvalidData

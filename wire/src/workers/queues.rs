@@ -22,9 +22,10 @@ struct Queue {
     tasks: Mutex<VecDeque<Runnable>>,
     /// Whether the queue has tasks. Changed under the queue's lock, together with [`Queues::nonempty_count`].
     has_tasks: AtomicBool,
-    /// The number of runs that began while other tasks were waiting.
+    /// The number of times that a task started to run while other tasks were waiting.
     queued_runs: AtomicU64,
-    /// The number of runs since the sockets were last polled. Only the thread that holds the slot updates it.
+    /// The number of task executions since the sockets were last polled. Only the thread that holds this queue's worker
+    /// slot updates it.
     runs_since_poll: AtomicU64,
 }
 

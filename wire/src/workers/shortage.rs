@@ -11,18 +11,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long the queue must be stalled before a waiting statement is failed.
+/// How long the run queue must be stalled for lack of threads before a waiting statement is failed to free its thread.
 const FAIL_WAITING_AFTER: Duration = Duration::from_millis(50);
-/// How long the queue must be stalled before a running statement is failed.
+/// How long the run queue must be stalled for lack of threads before a running statement is failed to free its thread.
 const FAIL_RUNNING_AFTER: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct ThreadShortage {
-    /// Whether starting a thread has failed since the watcher's last check.
+    /// Whether starting a thread has failed since the monitoring thread's last check.
     has_spawn_failed: bool,
     logged_at: Option<Instant>,
-    /// The last time at which the queue was empty or a statement was failed.
+    /// The last time at which the run queue was empty, or a statement was failed to free its thread.
     relieved_us: u64,
 }
 
@@ -37,7 +37,8 @@ impl ThreadShortage {
 }
 
 impl Pool {
-    /// Handles a thread shortage, if there is one. The watcher calls this after each check.
+    /// Frees a thread by failing a statement, if no new thread can be started and queued connections are stalled. The
+    /// monitoring thread calls this after each check.
     pub(super) fn relieve_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
         if !std::mem::take(&mut state.shortage.has_spawn_failed) || state.occupied_slots() > 0 {
             return;

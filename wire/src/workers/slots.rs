@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
-/// A thread exits after it has had no slot for this long.
+/// How long a worker thread may be idle before it exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_SLOT: usize = usize::MAX;
 
@@ -52,8 +52,8 @@ impl Pool {
             .store(state.slot_limit.cast_signed() - state.occupied_slots().cast_signed(), SeqCst);
     }
 
-    /// Acquires a slot for a thread that has lost its own, or whose slot may exceed the limit. Returns false if the
-    /// thread must exit instead.
+    /// Acquires a worker slot for a thread that has lost its slot, or that holds one beyond a lowered limit. Returns
+    /// false if the thread must exit instead.
     #[cold]
     pub(super) fn acquire_slot(self: &Arc<Self>, worker: &Arc<Worker>) -> bool {
         let mut state = self.state.lock();

@@ -7,43 +7,46 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-/// The time slice: how long a run may keep its worker slot.
+/// The time slice: how long a task may run before its thread loses its worker slot to another thread.
 const SLICE_US: u64 = 1_000;
-/// The watcher's check interval while all runs are short. Each check interrupts a running statement.
+/// The interval at which the monitoring thread checks the running tasks while none has recently exceeded its time
+/// slice. It is longer than a time slice, because each check interrupts a running statement.
 const RELAXED_INTERVAL_US: u64 = 4_000;
-/// For how long after a long run the watcher checks every [`SLICE_US`].
+/// How long the monitoring thread keeps checking every [`TIME_SLICE_US`] after a task has exceeded its time slice.
 const FREQUENT_CHECK_PERIOD_US: u64 = 1_000_000;
-/// The length of a watcher round: how often long runs are monitored, and how long the server counts as busy after a run
-/// has begun.
+/// The interval at which long-running tasks are monitored, for example for a disconnected client. It is also how long
+/// the server counts as busy after a task has started to run.
 const ROUND_US: u64 = 20_000;
-/// The maximum number of threads monitored in one round, so that thousands of waiting threads add no cost.
+/// The maximum number of threads whose tasks are monitored in one pass, so that thousands of waiting threads add no
+/// cost.
 const THREADS_PER_ROUND: usize = 128;
 
-/// How often the watcher checks the running tasks.
+/// How often the pool's monitoring thread checks the running tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CheckRate {
     /// No checks, because nothing is running.
     #[default]
     Never,
-    /// One check per round, because no task can be delayed: there is only one connection, or the running tasks hold no
-    /// slot.
+    /// One check per [`MONITOR_INTERVAL_US`]. That is enough when no task can delay another: there is only one
+    /// connection, or the running tasks hold no worker slot.
     EveryRound,
-    /// The relaxed interval, because no run has been long recently.
+    /// One check per [`SLOW_CHECK_INTERVAL_US`], because no task has recently exceeded its time slice.
     Relaxed,
     EverySlice,
 }
 
-/// The pool's recent activity. Every run reads it, so its timestamps are updated at most once per [`SLICE_US`].
+/// The pool's recent activity. It is read whenever a task runs, so its timestamps are updated at most once per
+/// [`TIME_SLICE_US`] to avoid contention.
 #[derive(Default)]
 #[repr(align(64))]
 pub(super) struct Activity {
     pub(super) task_count: AtomicUsize,
-    /// When a run last began.
+    /// When a task last started to run.
     pub(super) last_run_us: AtomicU64,
-    /// When a run last followed a run of a different task. `last_task` is the task that ran then.
+    /// When the pool last switched from running one connection's task to running another's.
     last_task_switch_us: AtomicU64,
     last_task: AtomicU64,
-    /// When a long run last ended.
+    /// When a task last finished running after it had exceeded its time slice.
     last_long_run_us: AtomicU64,
     /// A copy of [`State::check_rate`] that can be read without the mutex.
     check_rate: AtomicU8,
@@ -87,7 +90,7 @@ impl TaskRun {
 }
 
 impl Pool {
-    /// Makes the watcher check at least this often.
+    /// Makes the monitoring thread check the running tasks at least as often as `rate`.
     #[inline]
     pub(super) fn raise_check_rate(&self, rate: CheckRate) {
         if self.activity.check_rate.load(SeqCst) < rate as u8 {

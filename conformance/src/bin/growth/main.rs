@@ -13,18 +13,18 @@ use std::time::{Duration, Instant};
 const JOBS: &str = include_str!("../../../growth/jobs.sql");
 const INTROSPECTION: &str = include_str!("../../../growth/introspection.sql");
 
-/// The maximum ratio of Redoubt's time to PostgreSQL's: for a job at ten times its size, and (below) for a catalog
-/// query.
+/// The maximum ratio of Redoubt's run time to PostgreSQL's, for a job at ten times its usual size.
 const MAX_JOB_RATIO: f64 = 3.0;
 const MAX_INTROSPECTION_RATIO: f64 = 2.0;
-/// A catalog query is scored by the best of this many runs. So is a job that exceeds its limit in the first run.
+/// The number of runs of a catalog query, of which the fastest counts. A job is repeated in the same way if its first
+/// run is too slow.
 const TRIES: usize = 3;
 
 struct Options {
     only: String,
     scale: f64,
     limit_s: f64,
-    /// If set, only the jobs that grow in rows are run, at this size and under a memory limit.
+    /// If set, only the jobs whose size is a row count are run, with this many rows and under a memory limit.
     rows: Option<u64>,
     /// The ports of PostgreSQL and Redoubt, in that order, if the servers are already running.
     ports: Option<[u16; 2]>,
@@ -45,7 +45,8 @@ struct Job {
     name: &'static str,
     n: f64,
     set_up: Vec<String>,
-    /// The statements that follow the set-up. In `others.sql` they are the clean-up.
+    /// The statements that run after the set-up and are timed. For the entries of `others.sql`, they are the clean-up
+    /// instead.
     timed: Vec<String>,
 }
 
@@ -209,7 +210,7 @@ fn report<const SIZES: usize>(
     verdict.is_ok_and(|ratio| ratio <= bar)
 }
 
-/// A session in a new database.
+/// A session that runs one job in a newly created database.
 struct Database {
     client: RawClient,
     port: u16,

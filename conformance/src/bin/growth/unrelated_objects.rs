@@ -7,7 +7,8 @@ const SMALL_JOBS: &str = include_str!("../../../growth/small.sql");
 
 /// The maximum slowdown of a small job when there are ten times as many unrelated objects.
 const MAX_RATIO: f64 = 2.0;
-/// A small job is scored by the best of this many runs, because a single wait for a CPU takes longer than the job.
+/// The number of runs of a small job, of which the fastest counts. Many runs are needed because a single wait for a CPU
+/// takes longer than the job.
 const RUNS: usize = 50;
 
 /// Prints a line for each kind of unrelated object and each small job, and returns for each whether it passes.

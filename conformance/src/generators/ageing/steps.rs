@@ -5,7 +5,7 @@
 //! on. `<type>` is that column's type, and `<short>` and `<long>` are values for it. `<some>` selects a few rows of `x`
 //! by their `<key>`.
 
-/// A kind of ageing step, with its templates.
+/// A kind of random change that is applied to test tables, such as DDL or maintenance, with its SQL templates.
 pub(in crate::generators) struct StepKind {
     pub name: &'static str,
     /// How often this kind is chosen, relative to the others.
@@ -16,9 +16,10 @@ pub(in crate::generators) struct StepKind {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::generators) enum Effect {
-    /// The step reads or writes rows, as either role. If it fails in PostgreSQL, it must fail in Redoubt too.
+    /// The step reads or writes rows, either as the table's owner or as a role that is subject to policies. If it fails
+    /// in PostgreSQL, it must fail in Redoubt too.
     Rows,
-    /// The step adds or drops a column, so the subscriber has to do the same.
+    /// The step adds or drops a column, so the logical replication subscriber has to do the same.
     Columns,
     /// The step may change values in a way that is not replicated to a subscriber.
     Unpublished,

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The default of an added column has to fit into its row of `pg_attribute`, which limits its size.
+/// The maximum size of an added column's default value, which must fit into the column's row of `pg_attribute`.
 const MAX_DEFAULT_BYTES: usize = 7000;
 
 pub(super) struct Subscriber {
     pub table: String,
-    /// The table or its partitions, with the columns that the copy has.
+    /// The published table or its partitions, with the columns that the subscriber's copy has.
     leaves: Vec<Table>,
     copy: RawClient,
 }
@@ -65,7 +65,8 @@ impl Subscriber {
         Ok(subscriber)
     }
 
-    /// Adds and drops the same columns as the publisher just did. This ages the copy too.
+    /// Adds and drops the same columns in the subscriber's copy as the publisher just did. This gives the copy a
+    /// history of schema changes too.
     pub(super) fn follow_columns(&mut self, both: &mut SideBySide) -> Result<(), String> {
         let lacks =
             |table: &Table, column: &Column| table.writable_columns().all(|other| other.name != column.name);

@@ -181,8 +181,8 @@ impl Table {
         integer.map_or_else(|| format!("md5({}::text)", self.columns[0].name), |column| column.name.clone())
     }
 
-    /// Returns a condition that selects a few rows. They are usually among the first rows, so that steps overlap with
-    /// each other and with the generator's statements.
+    /// Returns a condition that selects a few rows. They are usually among the first rows of the table, so that
+    /// different statements touch the same rows.
     fn some_rows(&self, dice: &mut SeededRng, theirs: &mut RawClient) -> Result<String, String> {
         let (key, table, among, salt) =
             (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.below(1000));
@@ -216,8 +216,8 @@ impl Table {
         Vec::from_iter(self.writable_columns().map(value)).join(", ")
     }
 
-    /// Returns a CREATE POLICY statement without its conditions. Roles other than `bound` can still access the same
-    /// rows as before.
+    /// Returns a CREATE POLICY statement without its conditions. The policy restricts only the test role `bound`; other
+    /// roles can still access the same rows as before.
     fn policy(&self, dice: &mut SeededRng) -> String {
         let (table, name) = (&self.name, format!("aged_{}", dice.below(NAME_COUNT)));
         let first = match self.has_row_security {

@@ -3,7 +3,7 @@
 //!
 //! In a template, `{a|b}` is a random alternative, `<table>` is the paused statement's table, `<target>` is the
 //! command's table, and `<leaf>` is that table or one of its partitions. `<stop>` is the condition in which the
-//! statement pauses at `<row>`. [`Case::fill`] defines the other placeholders.
+//! statement pauses at `<row>`. [`CaseBuilder::fill_template`] defines the other placeholders.
 
 use super::commands::{COMMAND_GROUPS, CommandGroup};
 use super::schema::{self, COLUMNS, Column, OBJECTS, ROWS, TABLES};
@@ -11,10 +11,10 @@ use super::script::{Role, Step};
 use super::statements::{Access, OBJECT_USES, READ_BACK, SHORT_CHANGES, WIDE_CHANGE};
 use crate::rng::SeededRng;
 
-/// The point at which the worker is paused while the command starts.
+/// The point at which the application session is paused while another session starts a DDL or maintenance command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PausePoint {
-    /// The worker's transaction has a snapshot and no locks.
+    /// The paused session's transaction has a snapshot but no locks.
     AfterSnapshot,
     BetweenStatements,
     BeforeFirstRow,
@@ -24,9 +24,9 @@ pub(super) enum PausePoint {
     AtRowLock,
     InTrigger,
     InCascade,
-    /// The command has already run, but is not committed.
+    /// The DDL or maintenance command has already run, but is not committed.
     AfterUncommittedCommand,
-    /// The command itself is paused, at a row whose index entry it is computing.
+    /// The DDL or maintenance command itself is paused, while it computes a row's index entry.
     InsideCommand,
 }
 
@@ -62,21 +62,21 @@ const STOP_TRIGGER: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|
 
 struct Case<'a> {
     dice: &'a mut SeededRng,
-    /// Indexes into [`TABLES`] of the worker's table and of the command's table.
+    /// The index in [`TABLE_NAMES`] of the table that the paused statement uses.
     table: usize,
     target: usize,
     is_partitioned: [bool; 3],
     column: &'static Column,
     row: i32,
     level: &'static str,
-    /// The steps of the command.
+    /// The steps of the DDL or maintenance command under test.
     command: Vec<Step>,
     steps: Vec<Step>,
 }
 
 pub(super) struct GeneratedCase {
     pub point: PausePoint,
-    /// The command's table.
+    /// The table that the DDL or maintenance command works on.
     pub target: &'static str,
     /// The steps that create and fill the tables.
     pub table_steps: Vec<Step>,
@@ -238,7 +238,8 @@ impl Case<'_> {
         self.steps.extend_from_slice(&self.command[1..]);
     }
 
-    /// Makes a session block in `stop_if` until the holder's transaction ends.
+    /// Adds steps that make a session block in the SQL function `stop_if`, until the session that holds the lock ends
+    /// its transaction.
     fn block_session(&mut self, role: Role) {
         self.add(Role::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
         self.add(role, "SET application_name = stopped");

@@ -9,9 +9,10 @@ pub(super) struct CommandGroup {
     /// How often this group is chosen, relative to the others.
     pub weight: usize,
     pub role: Role,
-    /// Whether `<target>` must be partitioned, or must not be.
+    /// Whether the commands' table must be partitioned (true) or must not be (false). `None` allows both.
     pub partitioned: Option<bool>,
-    /// The kind of statement that the commands' locks block least. It is used in half of the group's cases.
+    /// The kind of application statement that is least likely to be blocked by these commands' locks. Half of the
+    /// group's cases use it.
     pub least_blocked: Access,
     pub commands: &'static [&'static str],
 }

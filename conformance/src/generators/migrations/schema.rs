@@ -6,7 +6,7 @@ pub(super) const TABLES: [&str; 3] = ["customer", "invoice", "entry"];
 /// The number of rows in each table. Their IDs start at 1.
 pub(super) const ROWS: i32 = 10;
 
-/// A column that the statements update and the commands index.
+/// A test column, which the application statements update and the DDL commands create indexes on.
 pub(super) struct Column {
     pub name: &'static str,
     /// An expression for a new value of the column.

@@ -2,23 +2,24 @@
 
 use std::fmt;
 
-/// The separator that precedes [`Step::alternative`] in a script.
+/// The separator that precedes [`Step::alternative_sql`] in a script.
 const ALTERNATIVE: &str = " -- or: ";
 
-/// The sessions of a case.
+/// The role that a session plays in a test case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
-    /// Creates the schema. Its steps must succeed.
+    /// The session that creates the schema. Its steps must succeed.
     Setup,
-    /// Holds the lock on which another session blocks.
+    /// The session that holds the lock on which another session blocks.
     Holder,
-    /// Runs the statement that is paused.
+    /// The session that runs the paused application statement.
     Worker,
-    /// Reads and writes while the worker is paused.
+    /// A further session, which reads and writes while the application statement is paused.
     Third,
-    /// Runs commands that change the results of other sessions.
+    /// The session that runs DDL commands that change the results of other sessions.
     Migration,
-    /// Runs commands that must not change any result, regardless of when they take effect.
+    /// The session that runs maintenance commands, which must not change any result regardless of when they take
+    /// effect.
     Maintenance,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Sessions {
     running: BTreeSet<Role>,
     /// Responses that have arrived but have not been consumed.
     pub responses: BTreeMap<Role, Vec<Message>>,
-    /// The lock waits as of the last [`Sessions::settle`].
+    /// The lock waits as of the last [`Sessions::wait_until_settled`].
     pub waits: Waits,
 }
 

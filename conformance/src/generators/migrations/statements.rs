@@ -1,10 +1,10 @@
 //! Templates of application statements. `case.rs` explains the syntax.
 
-/// How a statement accesses the command's table.
+/// How an application statement accesses the table that the concurrent DDL or maintenance command works on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Query,
-    /// Updates the case's column in many rows.
+    /// The statement updates the test column in many rows.
     Update,
     OtherChange,
     /// Changes a referenced table, and foreign keys cascade the change.

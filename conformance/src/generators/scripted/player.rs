@@ -33,7 +33,7 @@ pub(super) struct Player {
 pub(super) struct Outcome {
     /// The steps in the order in which they ran.
     pub played: Vec<Step>,
-    /// The same steps as text, with waits and errors as comments.
+    /// The executed steps as text, with waits and errors as comments.
     trace: Vec<String>,
     pub failure: Option<Failure>,
     /// Whether the comparison stopped early because of a PostgreSQL bug.
@@ -77,7 +77,7 @@ impl From<String> for StopReason {
 
 /// The state of one running script.
 struct ScriptRun<'a> {
-    /// Redoubt, and also PostgreSQL until the comparison stops.
+    /// The servers that the script runs on: Redoubt, and PostgreSQL for as long as results are being compared.
     servers: &'a mut [Server],
     postgres_bugs: &'a [String],
     /// For each session, the messages that will be sent with the next Sync.
@@ -181,8 +181,8 @@ impl ScriptRun<'_> {
         if session == MAINTENANCE { &mut self.servers[..=REDOUBT] } else { self.servers }
     }
 
-    /// Sends a request and waits until it has finished or blocked. Then does the same for the request that was blocked
-    /// before.
+    /// Sends a request and waits until it has finished or blocked. Then waits in the same way for any earlier request
+    /// that was blocked, which this one may have released.
     fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), StopReason> {
         self.outcome.events.push("requests".into());
         for server in self.servers_of(step.session) {

@@ -31,7 +31,7 @@ pub(super) enum Action {
     /// A message of the extended protocol. It is sent together with the next Sync.
     Message(Vec<u8>),
     Sync,
-    /// Marks the point at which this table is aged.
+    /// Marks the point at which random schema changes and maintenance are applied to this table.
     Age(String),
     /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
     Lenient,

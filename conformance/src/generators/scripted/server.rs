@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 /// A statement that neither finishes nor blocks on a lock within this time is considered hung.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The settings of every session. The player cancels a statement that would deadlock, so no server has to choose a
-/// victim.
+/// SQL that configures every session. Deadlock detection is effectively off: the test cancels a statement that would
+/// deadlock, so that no server has to choose a victim.
 const SETTINGS: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
 
 /// The sessions that block a statement. Prepared transactions are not included.

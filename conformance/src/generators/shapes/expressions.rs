@@ -79,10 +79,11 @@ pub const VALIDITY: ExpressionGroups = &[
     (Exact, &["ST_IsValid(ST_MakeValid(filled(a)))"]),
 ];
 
-/// Repairs an invalid shape. Skipped for shapes for which [`HAS_SLIVERS`] is true.
+/// Expressions that repair an invalid shape. They are skipped for shapes for which [`HAS_SLIVERS_SQL`] is true.
 pub const REPAIR: ExpressionGroups = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
 
-/// Whether PostGIS rounds one crossing of an invalid shape to two points. The sliver between them inverts the faces behind it.
+/// An SQL condition that is true if PostGIS rounds one self-intersection of an invalid shape to two distinct points.
+/// The tiny polygon between them makes its repair swap the inside and outside of adjacent faces.
 pub const HAS_SLIVERS: &str = "NOT ST_IsValid(a) AND EXISTS (
     SELECT FROM ST_Dump(ST_Polygonize(ARRAY[ST_UnaryUnion(ST_Boundary(ST_CollectionExtract(filled(a), 3)))]))
     WHERE ST_Area(geom) < 1e-13)";

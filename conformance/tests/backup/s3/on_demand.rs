@@ -120,7 +120,8 @@ fn a_restore_serves_queries_while_it_fills_its_nodes() {
     server.assert_integrity();
 }
 
-/// Returns the size of the unlinked files in a server's `origin` directory, rounded up to whole parts.
+/// Returns the total size of the files that a server has open in its `origin` directory, in megabytes. Each is rounded
+/// up to a multiple of 4 MB.
 fn unpacked_mb(server: &Server) -> u64 {
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("a process").flatten();
     let is_in_origin = |file: &fs::DirEntry| {

@@ -96,7 +96,8 @@ pub(super) fn a_base_backup_resumes(store: &S3Server) {
     assert_eq!(query_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
 }
 
-/// A copy of the server reads the owner object, and writes it after the original has been restarted.
+/// Checks that a conditional write fails if the object has changed since it was read. A copy of the server reads the
+/// owner object, and writes it after the original has been restarted.
 pub(super) fn a_late_conditional_write_fails(store: &S3Server) {
     let (home, (url, link)) = (DataDir::new("late"), store.watched_location(listener(), "late"));
     let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));

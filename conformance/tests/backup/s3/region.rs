@@ -6,7 +6,7 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::process::Command;
 
-/// A separate network namespace, or the test's own if it lacks the privilege to create one.
+/// A simulated region: a separate network namespace, or the test's current one if it lacks the privilege to create one.
 pub(super) struct Region(Option<File>);
 
 impl Region {

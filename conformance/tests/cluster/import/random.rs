@@ -26,7 +26,8 @@ const WRITES: &[&str] = &[
     "TRUNCATE $t; INSERT INTO $t ($c) VALUES ($n)",
 ];
 
-/// Set `SEEDS=3..9`, for example, to run other seeds.
+/// Checks that a random database is imported exactly, or that the difference is reported. Set `SEEDS=3..9`, for
+/// example, to run other seeds.
 #[test]
 fn a_random_database_is_imported_exactly_or_the_difference_is_reported() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..3".into());

@@ -97,7 +97,8 @@ fn a_cluster_works_with_etcd_tls_and_passwords() {
     site.wait_for_exit("n1");
 }
 
-/// The directories were recorded by `upgrade/make-machines`.
+/// Checks that a three-machine cluster starts on directories in storage format 3. They were recorded by
+/// `upgrade/make-machines`.
 #[test]
 fn three_machines_with_format_3_directories_start() {
     let mut site = LoopbackCluster::new();

@@ -131,7 +131,7 @@ fn the_metadata_files_of_a_single_machine_are_rebuilt_at_its_start() {
     }
 }
 
-/// The Base64 prefixes of etcd keys, as they appear in requests.
+/// The Base64 prefix of a protection group's etcd key, as it appears in requests.
 const GROUP_KEY: &str = "L3JlZG91YnQvbWFpbi9ncm91cC0w";
 const VOLUME_KEY: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
 
@@ -139,8 +139,8 @@ const VOLUME_KEY: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
 #[derive(Default)]
 struct ResponseLosses {
     seen: HashSet<String>,
-    /// If set, then once a protection group has been published, every response to the transaction that adds it to the
-    /// volume is lost too.
+    /// Whether to drop every response to the etcd transaction that adds a newly published protection group to the
+    /// volume, not just the first.
     is_armed: bool,
     is_group_published: bool,
 }

@@ -160,7 +160,8 @@ fn a_clone_survives_kills_and_its_parents_retention_time() {
     (1..=3).for_each(|instance| expect_same(&site, instance, &old));
 }
 
-/// The Kubernetes operator does this when such a clone is deleted.
+/// Checks that a clone's retention hold on its parent's archive can be released by the clone's name. The Kubernetes
+/// operator does this when such a clone is deleted.
 #[test]
 fn a_retention_hold_is_released_by_the_clones_name() {
     let (site, _old) = site_with_parent("archive", 10);
@@ -229,7 +230,7 @@ fn objects_written_by_root_belong_to_the_owner_of_the_archive() {
     assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
-/// Instances of release 0.4.0 create such a complete local copy of the origin.
+/// Checks that a complete local copy of a clone's base data is kept. Instances of release 0.4.0 create such copies.
 #[test]
 fn a_complete_origin_is_kept() {
     let (mut site, old) = site_with_parent("archive", 100);

@@ -1,4 +1,4 @@
-//! The campaign's archive: either S3 on the clients' machine, or a directory that all machines share.
+//! The archive for the fault test: either S3 on the clients' machine, or a directory that all machines share.
 
 use super::Fault;
 use crate::Disk;

@@ -83,7 +83,7 @@ pub struct Fixture {
     layout: &'static str,
     /// The port for a command that starts a server.
     port: u16,
-    /// The target's server, and (below) a standby that follows it.
+    /// The server that runs in the target directory, if any.
     server: Option<Server>,
     standby: Option<Server>,
     pub lsn_before: String,
@@ -96,7 +96,7 @@ fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
     Server::start_command(command, dir, port)
 }
 
-/// Like `wait_until`, but sleeps between checks to leave CPU time for the servers.
+/// Waits until `condition` holds, sleeping between checks to leave CPU time for the servers.
 fn poll_until(what: &str, mut condition: impl FnMut() -> bool) {
     wait_until(what, || {
         let has_come = condition();

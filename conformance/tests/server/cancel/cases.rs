@@ -8,7 +8,7 @@ pub struct Case {
     pub node: Option<String>,
     /// Text that the EXPLAIN output must contain.
     pub expected_plan_text: Option<String>,
-    /// SET statements.
+    /// The SET statements to run before the case.
     pub settings: String,
     pub with: String,
     pub work: CaseSql,
@@ -16,7 +16,7 @@ pub struct Case {
 }
 
 pub enum CaseSql {
-    /// A query that runs under every consumer.
+    /// A query that is run in every kind of statement that consumes rows, such as a cursor.
     Query(String),
     /// A statement that runs unchanged.
     Statement(String),

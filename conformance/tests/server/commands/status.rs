@@ -163,7 +163,8 @@ fn commands_work_with_each_instance_as_the_writer() {
     stop_after_failovers(&[2, 1, 3], |shell, _server| drop(shell.check("redoubt stop", 0, "server stopped")));
 }
 
-/// Covers the commands that read the archive or the catalogs, and those that restart members.
+/// Checks that maintenance commands work whichever instance is the writer. Covers the commands that read the archive or
+/// the catalogs, and those that restart members.
 #[test]
 fn maintenance_works_with_each_instance_as_the_writer() {
     let shell = Shell::new();

@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 
 /// The memory that the limit leaves available to statements.
 const AVAILABLE_KB: u64 = 32 << 10;
-/// How far a call may exceed the memory limit. At 40 n, this is allowed for each large argument.
+/// How far a call may exceed the memory limit. At the largest argument size, this much is allowed for each large
+/// argument.
 const OVERSHOOT_KB: u64 = 32 << 10;
-/// Allocations fail once the server exceeds the memory limit by this much.
+/// The amount beyond the memory limit at which the server's allocations fail.
 const HARD_CAP_KB: u64 = 2 << 20;
-/// A statement that waits without using the CPU is cancelled after this multiple of its allowed CPU time.
+/// The wall-clock time, as a multiple of its allowed CPU time, after which a waiting statement is cancelled.
 const WAIT_FACTOR: u32 = 20;
 /// The CPU time that a statement may use after a cancel.
 const STOP_CPU_LIMIT: Duration = Duration::from_secs(1);

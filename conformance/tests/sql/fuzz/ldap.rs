@@ -33,7 +33,7 @@ fn login_handles_malformed_ldap_responses() {
     });
 }
 
-/// The number of elements in the output of [`responses`].
+/// The number of elements in the output of [`encode_responses`].
 const ELEMENTS: usize = 37;
 
 /// Encodes the responses to an anonymous bind, a search and the user's bind (RFC 4511). Each element is passed through

@@ -57,7 +57,7 @@ impl BTree {
     }
 }
 
-/// Whether this leaf has an entry with `key`, or its right sibling might.
+/// Whether the leaf `node` has an entry with `key`, or its right sibling might have one.
 fn may_contain_key(node: Node<'_>, key: &[u8]) -> bool {
     let slot = node.lower_bound(key);
     slot < node.end() && node.leaf_key(slot).starts_with(key) || key_may_continue_right(node, key)

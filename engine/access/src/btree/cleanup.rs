@@ -15,9 +15,11 @@ use crate::tuple::Tid;
 
 /// The MTR space needed to replace or delete every item of a leaf.
 pub(super) const EDIT_BYTES: usize = 2 * PAGE_BYTES;
-/// The number of possibly dead entries that justifies checking their rows and modifying their leaf.
+/// The minimum number of possibly dead index entries for which it is worth checking their heap rows and modifying their
+/// leaf.
 pub(super) const MIN_DEAD_CANDIDATES: usize = 8;
-/// A full leaf is split if cleanup cannot free this much extra space, since it would soon be full again.
+/// The free space that cleanup must leave on a full leaf, beyond the space for the new entry. With less, the leaf is
+/// split, since it would soon be full again.
 const SPARE_BYTES: usize = 256;
 /// The number of rows to sample when deciding whether to check all rows of an [`ItemClass`] on a leaf.
 const SAMPLES: usize = 8;
@@ -25,12 +27,13 @@ const SAMPLES: usize = 8;
 /// The classes of leaf items. The rows of each class are sampled and checked for liveness separately.
 #[derive(Clone, Copy, PartialEq)]
 enum ItemClass {
-    /// Single entries whose key is shared with a neighbour. Updates and rollbacks leave these behind.
+    /// Items with one TID whose key equals that of an adjacent item. Updates and rollbacks leave such duplicates
+    /// behind.
     Duplicates,
     Unique,
     ShortLists,
-    /// Long posting lists. These can reference thousands of rows per leaf, and a dead row in another class is no sign
-    /// that any of them is dead.
+    /// Long posting lists. They are sampled separately because they can reference thousands of rows per leaf, and a
+    /// dead row in another class does not suggest that any of those rows is dead.
     LongLists,
 }
 
@@ -44,7 +47,7 @@ impl ItemClass {
     }
 }
 
-/// The number of vacuum passes that had completed before some entries were read. As long as it equals the tree's
+/// The number of vacuum passes that had completed when some index entries were read. As long as it equals the tree's
 /// current count, the TIDs in those entries have not been reused for other rows (README, rule 8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct VacuumCycle(u64);
@@ -68,8 +71,8 @@ impl BTree {
         self.vacuum_cycles.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Frees `bytes` of space on the full leaf for `key`, splitting it if nothing else helps. The caller must then
-    /// retry.
+    /// Makes `bytes` of space available on the full leaf that `key` belongs to, by deleting dead entries, by
+    /// deduplication, or as a last resort by splitting it. The caller must then retry its insertion.
     pub(super) fn free_space_or_split(
         &self,
         leaf: &FoundNode,
@@ -121,8 +124,8 @@ impl BTree {
         Ok(true)
     }
 
-    /// Deletes the entries of those `rows` that are dead from the leaf for `key`, and deletes the leaf if it becomes
-    /// empty. Returns false if too few rows are dead.
+    /// Checks which of `rows` are dead, and deletes their entries from the leaf that `key` belongs to. Deletes the leaf
+    /// if it becomes empty. Returns false, without deleting, if too few rows are dead or redo cannot be written now.
     pub(super) fn delete_dead(
         &self,
         heap: &Heap,
@@ -152,7 +155,7 @@ impl BTree {
         Ok(true)
     }
 
-    /// Removes the TIDs in `dead`, which must be sorted, from the items for which `is_concerned` returns true.
+    /// Removes the TIDs in `dead`, which must be sorted, from the leaf items that pass `item_filter`.
     fn delete_rows(
         &self,
         leaf: &FoundNode,
@@ -169,8 +172,8 @@ impl BTree {
         })
     }
 
-    /// Computes edits with `plan` and applies them under the same latch. In total, the new items must not be larger
-    /// than the old ones.
+    /// Latches a leaf, calls `plan` to compute edits to its items, and applies them under the same latch. In total, the
+    /// new items must not be larger than the old ones.
     pub(super) fn edit_leaf(&self, leaf: &FoundNode, plan: impl FnOnce(Node<'_>) -> Edits) -> PgResult<()> {
         let mut mtr = self.pool().begin_mtr(1, EDIT_BYTES)?;
         let page = mtr.latch(&leaf.pin);
@@ -181,8 +184,8 @@ impl BTree {
     }
 }
 
-/// Returns the edits that remove the entries of dead rows from the items for which `is_concerned` returns true. Calls
-/// `is_dead` once for each entry of those items.
+/// Returns the edits that remove the entries of dead rows from the leaf items that pass `item_filter`. Calls `is_dead`
+/// once for each entry of those items.
 pub(super) fn removal_edits(
     node: Node<'_>,
     is_concerned: impl Fn(LeafItem<'_>) -> bool,
@@ -241,7 +244,8 @@ fn apply(mtr: &mut Mtr<'_>, page: LatchHandle, edits: &Edits) {
     }
 }
 
-/// Returns up to [`SAMPLES`] TIDs for each class, spread over the items of that class.
+/// Returns a sample of up to [`SAMPLE_ROWS_PER_CLASS`] TIDs for each [`ItemClass`], spread over the leaf's items of
+/// that class.
 fn sample_rows(leaf: &FoundNode) -> PgResult<[Vec<Tid>; ItemClass::ALL.len()]> {
     let page = leaf.pin.read();
     let node = Node::new(&page)?;

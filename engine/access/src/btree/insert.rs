@@ -33,12 +33,13 @@ pub struct NewEntry<'a> {
     pub tid: Tid,
     /// Extra data stored with the entry.
     pub payload: &'a [u8],
-    /// The version that the caller has just replaced with this one, or [`Tid::INVALID`]. A unique check can skip it.
+    /// The TID of the old row version that the caller has just replaced with the new one, or [`Tid::INVALID`]. A
+    /// uniqueness check can skip the old version.
     pub replaced: Tid,
 }
 
 impl<'a> NewEntry<'a> {
-    /// Creates an entry for a version that does not replace another.
+    /// Creates an index entry for a row version that does not replace an older version.
     #[inline]
     pub fn new(key: &'a [u8], tid: Tid, payload: &'a [u8]) -> Self {
         Self { key, tid, payload, replaced: Tid::INVALID }
@@ -87,7 +88,7 @@ pub(super) enum LeafInsertResult {
     Done,
     /// The node has an incomplete split, which must be finished first.
     FinishSplit,
-    /// The leaf does not have this many bytes free.
+    /// The leaf is full. The value is the number of free bytes that the insertion needs.
     Full(usize),
 }
 

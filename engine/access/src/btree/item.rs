@@ -16,10 +16,11 @@ use crate::tuple::Tid;
 /// The maximum size of a posting list. When a list is split in two, both parts fit in the space of a maximum-size
 /// entry.
 pub(super) const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 2 - 8;
-/// The size limit for the deltas of a list with a short key. An insertion into a list logs the whole list, so lists are
-/// kept short.
+/// The size limit for the delta-encoded TIDs of a posting list with a short key. An insertion into a list logs the
+/// whole list, so lists are kept short.
 const DELTAS_BYTES: usize = 256;
-/// The maximum size of one delta plus that of the encoded payload length.
+/// The maximum number of bytes by which an item grows when a TID is appended: one delta-encoded TID, plus the encoded
+/// payload length if the item becomes a posting list.
 const GROWTH_BYTES: usize = 8 + 2;
 const IS_LIST: u16 = 0x8000;
 
@@ -165,7 +166,8 @@ pub(super) fn first_full_key(item: &[u8]) -> &[u8] {
     rest.get(..usize::from(u16::from_le_bytes(*header) & !IS_LIST)).unwrap_or(rest)
 }
 
-/// Returns the item's TID, or `None` if it is a posting list or the head of a long key.
+/// Returns the item's TID, or `None` if the item is a posting list or holds the first part of a long key (see
+/// [`crate::LongKey`]).
 #[inline]
 pub(super) fn single_tid(item: &[u8]) -> Option<Tid> {
     let (header, rest) = item.split_first_chunk()?;

@@ -13,8 +13,8 @@ use crate::btree::node::{FIRST_SLOT, Node};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LeafHint {
     block: BlockNo,
-    /// Whether the last two insertions started at the same leaf. The hint is tried only then, so random keys do not pay
-    /// for reading a wrong leaf.
+    /// Whether the last two insertions started at the same leaf. The hint is tried only in that case, so that
+    /// insertions of random keys do not waste time reading the wrong leaf.
     is_repeated: bool,
 }
 

@@ -1,9 +1,9 @@
 //! Keys that are too long for one entry. Each is stored as several entries, all with the row's TID:
 //!
 //! ```text
-//! head     the key's first HEAD_BYTES, one byte more than the longest ordinary key
-//! digest   AUXILIARY, 'd', the key's SHA-256
-//! chunks   AUXILIARY, 'k', TID, u32 number; their payloads together are the SHA-256 and the compressed key
+//! head     the key's first KEY_HEAD_BYTES, one byte more than the longest ordinary key
+//! digest   AUXILIARY_KEY_PREFIX, 'd', the key's SHA-256
+//! chunks   AUXILIARY_KEY_PREFIX, 'k', TID, u32 number; their payloads together are the SHA-256 and the compressed key
 //! ```
 //!
 //! A head sorts like its key, except among keys with the same head. Scans sort those by reading their chunks. Unique
@@ -24,9 +24,11 @@ use crate::compression::{compress, decompress_if_needed};
 use crate::heap::Heap;
 use crate::tuple::Tid;
 
-/// The length of a long key's head. Keys of at least this length are stored as long keys.
+/// The length of a long key's head, the prefix that determines its position in the tree. Keys of at least this length
+/// are stored as long keys, in several entries.
 pub(super) const HEAD_BYTES: usize = MAX_ENTRY_BYTES - TID_BYTES + 1;
-/// The key prefix of digest and chunk entries. It sorts above every key of every index method.
+/// The key prefix of the auxiliary entries that store the digest and the chunks of a long key. It sorts above every key
+/// of every index method.
 pub(super) const AUXILIARY: &[u8] = &[0xff; 12];
 const CHUNK_BYTES: usize = 2000;
 const DIGEST_BYTES: usize = 32;
@@ -36,25 +38,27 @@ const DIGEST_BYTES: usize = 32;
 pub struct LongKey<'a>(&'a [u8]);
 
 impl<'a> LongKey<'a> {
-    /// Returns `None` if the key fits in one entry.
+    /// Wraps `key` as a long key, or returns `None` if it fits in one entry.
     #[inline]
     pub fn new(key: &'a [u8]) -> Option<Self> {
         (key.len() >= HEAD_BYTES).then_some(Self(key))
     }
 
-    /// Whether an entry with this key is a digest or a chunk, which does not count as a row of the index.
+    /// Whether an entry with this key stores the digest or a chunk of a long key. Such an entry does not count as a row
+    /// of the index.
     #[inline]
     pub fn is_auxiliary(key: &[u8]) -> bool {
         key.starts_with(AUXILIARY)
     }
 
-    /// Returns the key of the digest entry. Two long keys have the same digest only if they are equal.
+    /// Returns the key of the entry that stores this long key's SHA-256 digest. Two long keys have the same digest only
+    /// if they are equal.
     pub fn digest(self) -> Vec<u8> {
         [AUXILIARY, b"d", &Sha256::digest(self.0)].concat()
     }
 
-    /// Returns the keys and payloads of the chunk and head entries. The head comes last, so that a scan finds it only
-    /// once all chunks are stored.
+    /// Returns the keys and payloads of the entries that store a long key: its chunks, and then its head (the prefix
+    /// that scans find). The head comes last, so that a scan finds it only once all chunks are stored.
     pub fn parts(self, tid: Tid) -> Vec<(Vec<u8>, Vec<u8>)> {
         // The leading zero prevents an uncompressed key from being mistaken for a compressed one.
         let plain = [&[0], self.0].concat();
@@ -75,7 +79,7 @@ pub(super) fn equality_key(key: &[u8]) -> Cow<'_, [u8]> {
     LongKey::new(key).map_or(Cow::Borrowed(key), |long| Cow::Owned(long.digest()))
 }
 
-/// Returns a short key unchanged, or the head of a long key.
+/// Returns a short key unchanged, or the first [`KEY_HEAD_BYTES`] bytes of a long key.
 #[inline]
 pub(super) fn key_head(key: &[u8]) -> &[u8] {
     &key[..key.len().min(HEAD_BYTES)]
@@ -115,8 +119,7 @@ impl BTree {
             .try_for_each(|(key, payload)| self.insert_entry(heap, NewEntry::new(key, tid, payload), hint))
     }
 
-    /// Returns the long keys that start with `head`, each with those of its TIDs that pass `wanted`, in ascending
-    /// order.
+    /// Returns the long keys that start with `head` in ascending order, each with those of its TIDs that pass `filter`.
     pub(super) fn long_keys(
         &self,
         head: &[u8],

@@ -18,7 +18,7 @@ use crate::btree::node::{FIRST_SLOT, Node};
 use crate::cycle_detector::CycleDetector;
 
 const HINTS_PER_BLOCK: usize = 32;
-/// Limits the hints of one tree to 16 MiB.
+/// The maximum number of lookup hints for one tree, which limits their memory to 16 MiB.
 const MAX_HINTS: usize = 1 << 21;
 /// The associativity of the hint table: the number of cells that a key may use. With only one, a quarter of the keys
 /// would evict each other.
@@ -31,8 +31,8 @@ const TAG_MASK: u64 = 0xffff << 48;
 pub(crate) struct LookupHints(Arc<[AtomicU64]>);
 
 impl LookupHints {
-    /// Returns the cell for a key's hash: the one that holds its hint, otherwise an empty one, otherwise one to
-    /// overwrite.
+    /// Returns the hint table cell to use for a key's hash: the cell that already holds the key's hint, otherwise an
+    /// empty cell, otherwise a cell to overwrite.
     fn cell(&self, hash: u64) -> &AtomicU64 {
         let at = hash as usize & (self.0.len() - 1);
         let is_usable = |hint: u64| hint == 0 || hint & TAG_MASK == hash & TAG_MASK;

@@ -21,9 +21,11 @@ use crate::btree::corrupted;
 use crate::btree::item::{LeafItem, first_full_key, single_tid};
 
 pub(super) const SPECIAL_BYTES: usize = 16;
-/// The size of an inner node's special area. Inner nodes are never deleted, so they omit the deleting transaction.
-/// Without that field and their first bound, they fit three children with maximum-size bounds; with only two, every
-/// split could propagate to the root. Inner nodes written in format 3 still have the field and the bound.
+/// The size of an inner node's special area. It omits the deleting transaction, because inner nodes are never deleted.
+///
+/// By omitting that field and the lower bound of its first child, an inner node fits three children with maximum-size
+/// bounds. If it fit only two, every split could propagate to the root. Inner nodes written in format 3 still have the
+/// field and the bound.
 const INNER_SPECIAL_BYTES: usize = 8;
 /// The size of the child block number that precedes the bound in an inner item.
 pub(super) const CHILD_BYTES: usize = 4;
@@ -70,7 +72,7 @@ pub(super) fn write_node(
     }
 }
 
-/// Encodes the special area of an unused block. `since` is the next transaction ID to be assigned.
+/// Encodes the special area of an unused block. `next_xid` is the next transaction ID to be assigned.
 pub(super) fn encode_free_special(since: Xid) -> [u8; SPECIAL_BYTES] {
     let mut special = encode_special(NO_SIBLING, 0, FREE);
     special[8..].copy_from_slice(&since.get().to_le_bytes());
@@ -81,7 +83,7 @@ pub(super) fn encode_free_special(since: Xid) -> [u8; SPECIAL_BYTES] {
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     page: &'a Page,
-    /// Right sibling, level and flags.
+    /// The first eight bytes of the special area, which hold the node's right sibling, level and flags.
     links: u64,
 }
 
@@ -149,7 +151,7 @@ impl<'a> Node<'a> {
         self.is_deleted() || self.high_key().is_some_and(|high| key.is_none_or(|key| high < key))
     }
 
-    /// One past the last slot.
+    /// Returns the slot number one past the last item.
     #[inline]
     pub(super) fn end(self) -> u16 {
         self.page.slot_count()
@@ -197,18 +199,18 @@ impl<'a> Node<'a> {
         )
     }
 
-    /// The child of an inner entry.
+    /// Returns the block number of the child that the inner item in `slot` points to.
     pub(super) fn child(self, slot: u16) -> BlockNo {
         self.item(slot).first_chunk().map_or(NO_SIBLING, |bytes| u32::from_le_bytes(*bytes))
     }
 
-    /// The lower bound of an inner entry.
+    /// Returns the lower bound of the keys in the child that the inner item in `slot` points to.
     #[inline]
     pub(super) fn bound(self, slot: u16) -> &'a [u8] {
         self.item(slot).get(4..).unwrap_or(&[])
     }
 
-    /// The first slot whose key is at or above `key`; [`Node::end`] when all are below.
+    /// Returns the first slot whose key is at or above `key`, or [`Node::end_slot`] if all keys are below it.
     pub(super) fn lower_bound(self, key: &[u8]) -> u16 {
         let key = AbbreviatedKey::new(key);
         if self.level() == 0 {
@@ -218,8 +220,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Like [`Node::lower_bound`] on a leaf, but the result is at least `from`. Tries the two slots at `from` first,
-    /// since it is often one of them.
+    /// Like [`Node::lower_bound`] on a leaf, but searches only from slot `from` onwards. Tries `from` and the next slot
+    /// first, since the result is often one of the two.
     pub(super) fn lower_bound_from(self, from: u16, key: &[u8]) -> u16 {
         let is_before = |slot| slot < self.end() && is_below(self.leaf_key(slot), key);
         let near = from..from.saturating_add(2);
@@ -258,7 +260,8 @@ pub(super) fn is_below(left: &[u8], right: &[u8]) -> bool {
     AbbreviatedKey::new(left).is_below(AbbreviatedKey::new(right))
 }
 
-/// A key together with its [`leading_word`], which decides most comparisons.
+/// A key together with its first eight bytes as an integer ([`leading_word`]), which is enough to decide most
+/// comparisons.
 #[derive(Clone, Copy)]
 struct AbbreviatedKey<'a>(u64, &'a [u8]);
 

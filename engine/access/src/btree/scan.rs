@@ -27,7 +27,8 @@ use crate::heap::{Direction, Heap};
 use crate::tuple::Tid;
 use batch::Batch;
 
-/// No further item is added to a batch once it has this many entries. Only a leaf with posting lists can have more.
+/// The number of entries at which a scan stops copying items from a leaf into its batch. Only a leaf with posting lists
+/// can have more entries than this.
 const BATCH_ENTRIES: usize = 640;
 
 /// A range of keys, from `low` (inclusive) to `high` (exclusive). `None` means unbounded.
@@ -158,11 +159,11 @@ pub struct BTreeScan {
     state: State,
     /// Overrides [`BATCH_ENTRIES`] for the next batch only.
     next_batch_entries: usize,
-    /// How many more entries without a visible row to skip before checking for dead rows again.
+    /// The number of further entries without a visible row that the scan skips before it checks for dead rows again.
     dead_check_backoff: usize,
-    /// The number of consecutive checks that found too few dead rows.
+    /// The number of consecutive checks for dead rows that found too few to delete their index entries.
     failed_dead_checks: u32,
-    /// The head of the most recent long keys read since the scan started moving forward.
+    /// The head (stored prefix) of the long keys that the scan read most recently since it started moving forward.
     last_head: Vec<u8>,
     /// Counts the right links followed since the scan started moving forward.
     steps: CycleDetector,
@@ -172,9 +173,10 @@ pub struct BTreeScan {
 enum State {
     /// Nothing has been returned yet. The scan can start at either end of the range.
     NotStarted,
-    /// A batch is being returned. The value gives the direction and where to continue after the batch.
+    /// The scan is returning the entries copied from one leaf. The value gives the direction and where to continue
+    /// afterwards.
     InBatch(Continuation),
-    /// Positioned at this key and TID. The scan continues after it (forward) or before it (backward).
+    /// The scan is positioned at this key and TID, and continues after it (forward) or before it (backward).
     AtKey(Vec<u8>),
     /// All entries in this direction have been returned.
     End(Direction),
@@ -187,7 +189,7 @@ enum Continuation {
     ForwardFrom(Vec<u8>),
     /// Continue backward below this bound, if there is one.
     Backward(Option<Vec<u8>>),
-    /// Continue with the long keys that have this head.
+    /// Continue in the given direction with the long keys that have this head (stored prefix).
     LongKeys(Vec<u8>, Direction),
 }
 
@@ -250,8 +252,8 @@ impl BTreeScan {
         self.next_batch_entries = entries.clamp(1, BATCH_ENTRIES);
     }
 
-    /// Resets the backoff of dead-row checks, and frees the buffers if they exceed `kept_bytes`. The caller must rescan
-    /// afterwards.
+    /// Prepares the scan for reuse: resets the backoff between checks for dead rows, and frees the buffers if they
+    /// exceed `max_retained_bytes`. The caller must rescan afterwards.
     #[inline]
     pub fn reset(&mut self, kept_bytes: usize) {
         (self.dead_check_backoff, self.failed_dead_checks) = (0, 0);
@@ -342,8 +344,8 @@ impl BTreeScan {
         self.report_earlier_missing_row(heap, 0)
     }
 
-    /// Like [`BTreeScan::report_missing_row`], for an entry `before` positions before the current one, which was
-    /// skipped by [`BTreeScan::advance_in_batch`].
+    /// Like [`BTreeScan::report_invisible_row`], for the entry that is `before` positions before the current one and
+    /// was skipped by [`BTreeScan::advance_in_batch`].
     ///
     /// # Errors
     /// Same as [`BTreeScan::next`].

@@ -24,10 +24,10 @@ use crate::tuple::Tid;
 /// When uniqueness is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UniqueCheckMode {
-    /// At the time of the insertion.
+    /// Uniqueness is enforced at the time of the insertion.
     Immediate,
-    /// At the end of the statement or transaction (deferrable constraints). The entry is always inserted, and the
-    /// result shows whether it must be rechecked with [`BTree::find_conflict`].
+    /// Uniqueness is enforced at the end of the statement or transaction (deferrable constraints). The entry is always
+    /// inserted, and the result shows whether it must be rechecked with [`BTree::find_conflict`].
     Deferred,
 }
 
@@ -37,14 +37,14 @@ struct LeafRun<'p> {
     pages: Vec<LatchHandle>,
 }
 
-/// The entries with one key in a [`LeafRun`].
+/// The index entries that have a given key, as found in a set of [`LatchedLeaves`].
 #[derive(Default)]
 struct EqualEntries {
     /// The TIDs of the entries, in ascending order.
     tids: Vec<Tid>,
-    /// The slot after the last of these entries on the last leaf.
+    /// The slot that follows the last entry with the key, on the last of the leaves.
     end: u16,
-    /// The ID and LSN of the leaf, if the run has only one.
+    /// The page ID and LSN of the leaf that was searched, if only one leaf can hold the key.
     leaf: Option<(PageId, Lsn)>,
 }
 
@@ -59,8 +59,9 @@ impl KnownDeadRows {
         Self { dead: FxHashSet::default(), cycle: tree.vacuum_cycle() }
     }
 
-    /// Returns those of the TIDs just read whose liveness must still be checked. Returns `None` if a vacuum pass has
-    /// completed: the TID of a dead row may have been reused, so the check must start over.
+    /// Returns those of `tids` whose rows must still be checked for liveness, because they are neither known to be dead
+    /// nor in `except`. Returns `None` if a vacuum pass has completed meanwhile: the TID of a dead row may have been
+    /// reused, so the uniqueness check must start over.
     fn unchecked_tids(&mut self, tree: &BTree, places: &[Tid], except: [Tid; 2]) -> Option<Vec<Tid>> {
         if self.cycle != tree.vacuum_cycle() {
             *self = Self::new(tree);
@@ -77,8 +78,8 @@ impl KnownDeadRows {
 }
 
 impl BTree {
-    /// Inserts an entry unless another live row of `heap` has the same key. Waits for in-progress transactions whose
-    /// outcome determines this.
+    /// Inserts an entry unless another live row of `heap` has the same key. If an in-progress transaction decides
+    /// whether such a row is live, waits for it to end.
     ///
     /// # Errors
     /// Same as [`BTree::insert`]; also a deadlock, `lock_timeout` or an interrupt while waiting.
@@ -160,8 +161,8 @@ impl BTree {
         }
     }
 
-    /// Returns a live row with this key, other than `except`. Waits for in-progress transactions whose outcome
-    /// determines this.
+    /// Returns a live row with this key, other than `except`. If an in-progress transaction decides whether such a row
+    /// is live, waits for it to end.
     ///
     /// # Errors
     /// A deadlock, `lock_timeout` or an interrupt while waiting, or an error from the volume.
@@ -181,8 +182,9 @@ impl BTree {
         }
     }
 
-    /// Returns, without waiting, the latest version of the first row with this key, other than `except`, that is or may
-    /// be live. If that depends on an in-progress transaction, also returns its ID.
+    /// Like [`BTree::find_conflict`], but does not wait. Returns the latest version of the first row with this key,
+    /// other than `except`, that is or may be live. If the row's liveness depends on an in-progress transaction, also
+    /// returns that transaction's ID.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -209,7 +211,8 @@ impl BTree {
         Ok(None)
     }
 
-    /// Checks the liveness of `rows`, waiting if necessary. Returns the first live row, and adds dead rows to `judged`.
+    /// Checks the liveness of `rows`, waiting if necessary. Returns the first live row, and adds dead rows to
+    /// `known_dead`.
     fn find_live_row(
         &self,
         txn: &Txn,
@@ -234,7 +237,8 @@ impl BTree {
         Ok(None)
     }
 
-    /// Whether the TID of an entry that was read after `cycle` still refers to the same row (README, rules 7 and 8).
+    /// Whether `tid`, read from an index entry during vacuum cycle `cycle`, still refers to the same row. Vacuum may
+    /// have freed the TID for reuse since then (README, rules 7 and 8).
     fn is_same_row(&self, key: &[u8], tid: Tid, cycle: VacuumCycle) -> PgResult<bool> {
         Ok(self.vacuum_cycle() == cycle || self.tids_for_key(key)?.contains(&tid))
     }
@@ -384,7 +388,7 @@ fn items_with_prefix<'a>(node: Node<'a>, key: &[u8]) -> impl Iterator<Item = Lea
     node.leaf_items(node.lower_bound(key)).take_while(move |item| item.key.starts_with(key))
 }
 
-/// Whether the right sibling may have entries with this key, too.
+/// Whether entries with `key` may continue on the right sibling of `node`.
 pub(super) fn key_may_continue_right(node: Node<'_>, key: &[u8]) -> bool {
     node.high_key().is_some_and(|high| high.starts_with(key))
 }

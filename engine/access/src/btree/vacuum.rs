@@ -111,7 +111,7 @@ impl BTree {
         Ok(())
     }
 
-    /// Vacuums one leaf, and returns its right sibling as of that time.
+    /// Removes the entries of dead rows from one leaf, and returns the right sibling that the leaf had at that time.
     fn vacuum_leaf(
         &self,
         leaf: &FoundNode,

@@ -13,19 +13,19 @@ use rustc_hash::FxBuildHasher;
 const MAX_FORMS: usize = 64;
 /// The size limit of the cache, not counting the most recent entry.
 const MAX_BYTES: usize = 1 << 20;
-/// The size of the largest value to cache. A cached form is decompressed again before it is reused, which for a larger
-/// value could exceed the memory limit.
+/// The size of the largest value whose compressed form is cached. Before a cached form is reused, it is decompressed to
+/// compare it with the value, which for a larger value could exceed the memory limit.
 const MAX_VALUE_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// The total size of [`FORMS`], or `None` if no [`CompressionReuseGuard`] is active.
+    /// The total size in bytes of [`COMPRESSED_CACHE`], or `None` if no [`CompressionReuseGuard`] is active.
     static CACHED_BYTES: Cell<Option<usize>> = const { Cell::new(None) };
     /// The cached compressed forms, each with the hash of its value, most recent first.
     static FORMS: RefCell<VecDeque<(u64, Vec<u8>)>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// While this guard exists, values that the thread copies keep their compressed form, and thus their compression
-/// method.
+/// A guard that enables the thread's cache of compressed values. While it exists, a value that is read and then stored
+/// again keeps its compressed form, and thus its compression method.
 #[must_use]
 pub struct CompressionReuseGuard {
     is_outermost: bool,
@@ -74,8 +74,8 @@ pub(super) fn cache_compressed(value: &[u8], compressed: Cow<'_, [u8]>) {
     });
 }
 
-/// Returns a cached compressed form of `value`. If there are several, prefers `own`, then one compressed with `method`,
-/// then the most recent.
+/// Returns a cached compressed form of `value`. If there are several, chooses the one equal to `preferred`, then one
+/// compressed with `method`, then the most recent.
 pub(crate) fn find_cached(value: &[u8], own: Option<&[u8]>, method: char) -> PgResult<Option<Vec<u8>>> {
     if CACHED_BYTES.get().unwrap_or(0) == 0 || value.len() > MAX_VALUE_BYTES {
         return Ok(None);

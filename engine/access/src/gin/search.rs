@@ -115,11 +115,11 @@ impl TidStream {
     }
 }
 
-/// Yields the TIDs that occur in at least `needed` of the parts.
+/// A merge of TID streams, which yields the TIDs that occur in at least `required_matches` of them.
 struct Merge {
     needed: usize,
     parts: Vec<TidStream>,
-    /// The current TID and the index of each part that is not exhausted.
+    /// The current TID of each input stream that is not exhausted, with the stream's index.
     positions: BinaryHeap<Reverse<(Tid, usize)>>,
 }
 
@@ -154,7 +154,8 @@ impl Merge {
     }
 }
 
-/// Opens the TID streams of a search, within its scan and memory limits. A result of `None` means all rows.
+/// Opens the TID streams of a search, within its limits on open scans and memory. Its methods return `None` instead of
+/// a stream if every row must be treated as a candidate.
 struct StreamBuilder {
     tree: Arc<BTree>,
     scans_left: usize,

@@ -96,7 +96,7 @@ impl Gist {
     }
 }
 
-/// An inner entry's description of its child.
+/// What an inner node records about one child, saved in order to check the child against it.
 struct Downlink {
     parent: BlockNo,
     parent_lsn: u64,

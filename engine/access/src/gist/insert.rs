@@ -17,11 +17,11 @@ use crate::tuple::Tid;
 pub(super) struct PathStep {
     pub(super) block: BlockNo,
     pub(super) pin: PinnedPage,
-    /// The LSN of the parent's page at the time its downlink was followed.
+    /// The LSN that the parent's page had when the descent moved from it to this node.
     pub(super) parent_lsn: u64,
     /// The slot of the downlink that the path follows. Unused on the leaf.
     pub(super) slot: u16,
-    /// Whether that downlink's key already covers the new key.
+    /// Whether the key of the downlink in `slot` already covers the key being inserted.
     pub(super) covers: bool,
 }
 
@@ -44,7 +44,8 @@ impl Gist {
         self.insert_with_structure_lock(columns, key, &item, spare_bytes)
     }
 
-    /// Tries to insert by modifying only the leaf. Returns false if that is not enough.
+    /// Tries to insert an item by modifying only its leaf. Returns false if ancestors must change too, or the leaf must
+    /// be split.
     fn insert_into_leaf(
         &self,
         columns: &GistColumns,

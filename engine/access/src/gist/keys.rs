@@ -107,8 +107,8 @@ pub(super) fn union_pair(columns: &GistColumns, a: &[u8], b: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Whether `stored` is a shorter form of a row's `key`, as written by an older release, such that any search that
-/// matches `key` also matches `stored`.
+/// Whether `stored` is a shorter, less precise form of a row's `key`, such as older releases wrote. Any search that
+/// matches `key` also matches such a form.
 pub fn is_coarser_gist_key(columns: &GistColumns, stored: &[u8], key: &[u8]) -> bool {
     let widens = |class: &dyn GistClass, stored: Option<&[u8]>, own: Option<&[u8]>| match (stored, own) {
         (Some(stored), Some(own)) if stored.len() < own.len() && own.starts_with(stored) => {
@@ -139,7 +139,8 @@ pub(super) fn union_all<'k>(columns: &GistColumns, keys: impl Iterator<Item = &'
     out
 }
 
-/// Whether adding a value under key `a` has a lower penalty than under `b`. The columns are compared in order.
+/// Whether inserting the key `added` into the subtree with key `a` has a lower penalty than inserting it into the
+/// subtree with key `b`. The columns are compared in order.
 pub(super) fn has_lower_penalty(columns: &GistColumns, a: &[u8], b: &[u8], added: &[u8]) -> bool {
     for ((class, added), (a, b)) in
         columns.iter().zip(key_columns(added)).zip(key_columns(a).zip(key_columns(b)))

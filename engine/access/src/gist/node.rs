@@ -1,14 +1,15 @@
 //! The page format of a GiST node.
 //!
 //! ```text
-//! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 split mark,
+//! special   0 u32 right sibling (0: none), 4 u16 level (0: leaf), 6 u16 flags, 8 u64 split LSN,
 //!           16 u64 deleting transaction
 //! slots     leaf: u32 block and u16 slot of the row, then its key
 //!           inner: u32 child, u16 0, then the key that covers the child's subtree
 //! ```
 //!
-//! The split mark (PostgreSQL's NSN) is greater than the LSN that the parent's page had before the node's last split. A
-//! search that read the parent before the split and reaches the node afterwards must also visit the right sibling.
+//! The split LSN (PostgreSQL's NSN, also called the split mark) is greater than the LSN that the parent's page had
+//! before the node's last split. A search that read the parent before the split and reaches the node afterwards must
+//! also visit the right sibling.
 
 use redoubt_buffer::fields::{u16_at, u32_at, u64_at};
 use redoubt_buffer::{BlockNo, kinds};
@@ -35,7 +36,8 @@ pub(super) struct NodeHeader {
     pub(super) right: BlockNo,
     pub(super) level: u16,
     pub(super) flags: u16,
-    /// Lets a search detect a concurrent split; see the module documentation.
+    /// An LSN greater than the one that the parent's page had before this node's last split (PostgreSQL's NSN). It lets
+    /// a search detect a concurrent split.
     pub(super) split_mark: u64,
     /// The next transaction ID at the time of the node's deletion.
     pub(super) deleted_by: Xid,
@@ -127,7 +129,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The key of an item.
+/// Returns the key of an item, which follows its TID or child pointer.
 pub(super) fn item_key(item: &[u8]) -> &[u8] {
     item.get(POINTER_BYTES..).unwrap_or(&[])
 }

@@ -1,8 +1,8 @@
 //! Searches, which descend into every entry whose key may cover a match.
 //!
-//! A search holds one latch at a time, and none between nodes. The split mark shows that a node was split after its
-//! parent was read, in which case its right sibling is visited too. So every entry that existed at the start is visited
-//! exactly once.
+//! A search holds one latch at a time, and none between nodes. A node's split LSN (PostgreSQL's NSN) shows whether it
+//! was split after its parent was read, in which case its right sibling is visited too. So every entry that existed at
+//! the start is visited exactly once.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -43,7 +43,7 @@ impl Traversal {
         }
     }
 
-    /// Pins and returns the next node. The caller must latch it and call [`Traversal::enter`].
+    /// Pins and returns the next node. The caller must latch it and call [`Traversal::enter_node`].
     pub(super) fn next(&mut self, tree: &Gist) -> PgResult<Option<VisitedNode>> {
         let Some((block, parent_lsn)) = self.nodes.pop() else { return Ok(None) };
         let following = self.nodes.iter().rev().map(|(block, _)| *block);
@@ -53,7 +53,7 @@ impl Traversal {
     }
 
     /// Queues the nodes to visit after a latched node: any sibling that was split off it, and the children whose keys
-    /// pass `wanted`. Returns the node if it is a leaf, for the caller to read under the same latch.
+    /// pass `key_filter`. Returns the node if it is a leaf, for the caller to read under the same latch.
     pub(super) fn enter<'n>(
         &mut self,
         visit: &VisitedNode,
@@ -82,11 +82,12 @@ pub struct GistSearch {
     columns: Arc<GistColumns>,
     conditions: Vec<GistCondition>,
     walk: Traversal,
-    /// The matching entries that have not been returned yet, lowest rank first.
+    /// The matching entries that have not been returned yet, in ascending order of distance.
     found: BinaryHeap<Reverse<GistEntry>>,
     /// For a nearest-neighbour search: the column, and the query value from which its distance is measured.
     order_by: Option<(usize, Vec<u8>)>,
-    /// For a nearest-neighbour search: the nodes still to be visited, ordered by rank, with their parents' LSNs.
+    /// For a nearest-neighbour search: the nodes still to be visited, in ascending order of distance, with their
+    /// parents' LSNs.
     pending_nodes: BinaryHeap<Reverse<(u64, BlockNo, u64)>>,
     wants_payloads: bool,
 }
@@ -128,8 +129,8 @@ impl GistSearch {
         }
     }
 
-    /// Configures the search for an index scan. If `origin` (a column and a query value of its operator class) is
-    /// given, results are ordered by distance from it.
+    /// Configures the search for an index scan. If `order_by` (a column and a query value of its operator class) is
+    /// given, results are ordered by their distance from that value.
     pub fn for_scan(self, order_by: Option<(usize, Vec<u8>)>, wants_payloads: bool) -> Self {
         GistSearch { order_by, wants_payloads, ..self }
     }
@@ -152,7 +153,8 @@ impl GistSearch {
         Ok(self.next_entry()?.map(|entry| entry.tid))
     }
 
-    /// Returns the next entry. No later row has a lower rank.
+    /// Returns the next matching entry. In a nearest-neighbour search, no later row is closer than this entry's
+    /// `distance_rank`.
     ///
     /// # Errors
     /// Fails if a page cannot be read.

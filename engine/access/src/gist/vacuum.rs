@@ -1,7 +1,7 @@
 //! Removes the entries of dead rows, and leaves that have become empty.
 //!
 //! Vacuum traverses the tree like a search that matches everything. An empty leaf and its downlink are removed in one
-//! mini-transaction. The leaf keeps its split mark and right link, so a search that is about to visit it can continue
+//! mini-transaction. The leaf keeps its split LSN and right link, so a search that is about to visit it can continue
 //! from there, and the block is reused only when no search can still reach it. Inner keys are not narrowed, and a
 //! node's last child is never deleted.
 
@@ -50,8 +50,8 @@ impl Gist {
         Ok(stats)
     }
 
-    /// Visits a node under a shared latch. A leaf with entries of dead rows is only reported, since it needs an
-    /// exclusive latch.
+    /// Examines a node under a shared latch. If it is a leaf with entries of dead rows, reports that without removing
+    /// them, since removal needs an exclusive latch.
     fn inspect_node(
         &self,
         walk: &mut Traversal,

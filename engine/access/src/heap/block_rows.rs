@@ -23,8 +23,8 @@ pub struct BlockRows {
 }
 
 impl BlockRows {
-    /// Like [`Heap::fetch_from_index`], for the leading TIDs of `roots` that are in the same block. Returns how many
-    /// TIDs that covers.
+    /// Like [`Heap::fetch_from_index`], but fetches the rows for all TIDs at the start of `roots` that are in the same
+    /// block. Returns the number of those TIDs.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -60,7 +60,8 @@ impl BlockRows {
         Ok(roots.len())
     }
 
-    /// Copies the visible version for each root. When retried after a missing status page, resumes where it stopped.
+    /// Copies the visible version of each HOT chain in `roots`. If it is called again after it reported a missing
+    /// transaction status page, it resumes where it stopped.
     #[inline(never)]
     fn copy(
         &mut self,

@@ -2,10 +2,12 @@
 
 use crate::tuple::Tid;
 
-/// The directory has at most one entry per this many rows, which bounds its memory.
+/// The minimum average number of dead rows per block range in the lookup directory of [`DeadRows`], which bounds the
+/// directory's memory.
 const ROWS_PER_RANGE: usize = 16;
 
-/// Sorted TIDs, with a directory over equal-sized block ranges.
+/// The sorted TIDs of dead rows. To speed up lookups, a directory records where each of a series of equal-sized block
+/// ranges starts in the list.
 pub(super) struct DeadRows<'a> {
     rows: &'a [Tid],
     first_block: u32,

@@ -20,7 +20,8 @@ impl Heap {
         self.delete_in_queue(&mut RowQueue::for_version(self, txn, tid, RowLockMode::Update), wait)
     }
 
-    /// Like [`Heap::delete`], for the row of `queue`, whose mode must be [`RowLockMode::Update`].
+    /// Like [`Heap::delete`], but uses the caller's position in the row's wait queue, whose lock mode must be
+    /// [`RowLockMode::Update`].
     ///
     /// # Errors
     /// Same as [`Heap::delete`].
@@ -28,8 +29,8 @@ impl Heap {
         self.delete_version(queue, Tid::INVALID, wait)
     }
 
-    /// Like [`Heap::delete_in_queue`], but marks the row as moved to another partition, so that waiters can detect the
-    /// move.
+    /// Like [`Heap::delete_with_queue_entry`], but marks the row as moved to another partition, so that waiting
+    /// transactions can detect the move.
     ///
     /// # Errors
     /// Same as [`Heap::delete`].

@@ -21,7 +21,8 @@ pub struct FetchBuf<Row = Detoasted> {
     had_cache_miss: bool,
     ahead: ReadAhead,
     row: PhantomData<Row>,
-    /// The page of the last row fetched through an index. It stays pinned because the next row is often on it too.
+    /// The heap page of the last row fetched through an index. It stays pinned because the next row is often on the
+    /// same page.
     pub(super) pin: Option<PinnedPage>,
 }
 
@@ -47,7 +48,7 @@ impl FetchBuf {
 }
 
 impl FetchBuf<MaybeToasted> {
-    /// Creates a buffer for rows whose TOASTed values are not all read.
+    /// Creates a buffer for rows that are fetched without reading all of their TOASTed values.
     pub fn partial() -> Self {
         Self::empty()
     }
@@ -200,8 +201,8 @@ impl Heap {
         cached.map_or_else(|| self.pin(block), Ok).map(Some)
     }
 
-    /// Under SERIALIZABLE, checks a row's versions up to the visible one for read-write conflicts, and takes a
-    /// predicate lock on the visible one. The caller must hold the page's latch.
+    /// Records a read for SERIALIZABLE isolation: checks a row's versions, up to the visible one, for read-write
+    /// conflicts, and takes a predicate lock on the visible one. The caller must hold the page's latch.
     #[inline]
     pub(super) fn record_serializable_read<'a>(
         &self,
@@ -261,7 +262,8 @@ impl Heap {
         Ok(Some(RowVersion { xmin: row.xmin(), xmax: row.xmax(), next }))
     }
 
-    /// If the last [`Heap::fetch_from_index`] had a cache miss, prefetches a window of the `next` blocks.
+    /// Prefetches the first several of the `next` blocks, if the last [`Heap::fetch_from_index`] did not find its page
+    /// in the buffer pool.
     #[inline]
     pub fn prefetch_after_miss<Row>(&self, buf: &mut FetchBuf<Row>, next: impl Iterator<Item = BlockNo>) {
         if std::mem::take(&mut buf.had_cache_miss) {
@@ -273,7 +275,7 @@ impl Heap {
     }
 
     /// Sorts `roots`, which are TIDs from index entries, and retains those whose rows no current or future snapshot can
-    /// see. Reads no pages from storage: a row whose status is not in memory counts as live.
+    /// see. Reads no pages from storage: a row that cannot be checked from memory alone counts as live.
     pub(crate) fn retain_dead(&self, roots: &mut Vec<Tid>, horizon: &Horizon) {
         let mut all = std::mem::take(roots);
         all.sort_unstable();
@@ -301,7 +303,7 @@ impl Heap {
         Ok(found)
     }
 
-    /// Like [`Heap::fetch_any`], but does not detoast the row.
+    /// Like [`Heap::fetch_ignoring_visibility`], but does not detoast the row.
     pub(super) fn fetch_raw<Row>(&self, tid: Tid, buf: &mut FetchBuf<Row>) -> PgResult<bool> {
         if tid.block >= self.nblocks() {
             return Ok(false);
@@ -314,7 +316,7 @@ impl Heap {
     }
 }
 
-/// Walks the HOT chain that starts at the one-based slot `root`, and returns the first version for which `wanted`
+/// Walks the HOT chain that starts at the one-based slot `root`, and returns the first version for which `predicate`
 /// returns true.
 #[inline]
 pub(super) fn visible_in_chain<'a>(
@@ -340,8 +342,8 @@ pub(super) fn visible_in_chain<'a>(
 pub(super) struct HotChain<'a> {
     page: &'a Page,
     next: Option<u16>,
-    /// The `xmax` of the previous version, which must equal the `xmin` of the next. Otherwise the update was rolled
-    /// back and the slot has been reused.
+    /// The `xmax` of the previous version in the chain. If the `xmin` of the next version differs from it, the update
+    /// was rolled back and the slot has been reused, so the chain ends.
     prior_xmax: Option<Xid>,
     /// The number of steps remaining. A chain cannot be longer than the page's slot count unless the page is corrupt.
     steps_left: u16,

@@ -1,8 +1,8 @@
 //! The free-space map: one byte per block, in units of 32 bytes, as in PostgreSQL.
 //!
 //! The map is kept in memory and is only a hint, so callers must check the page itself. Free space recorded by an
-//! insertion is found only by searches in the same group of blocks. Free space found by vacuum is published for all
-//! searches, and saved to a fork for the next writer instance.
+//! insertion is found only by searches in the same group of blocks. Vacuum also updates the maximum of each group, so
+//! that all searches find the space that it freed, and saves the map to a fork for the next writer instance.
 
 use parking_lot::Mutex;
 use redoubt_buffer::{BlockNo, Fork, RelKey, kinds};
@@ -13,7 +13,8 @@ use crate::heap::Heap;
 
 /// The number of bytes per free-space category.
 pub(super) const STEP_BYTES: usize = PAGE_BYTES / 256;
-/// The number of blocks in a group. The map stores the maximum of each group.
+/// The number of consecutive blocks that form one group of the free-space map. The map stores the maximum free space of
+/// each group, to speed up searches.
 const GROUP_BLOCKS: usize = 4000;
 /// The number of blocks that a search tests at once.
 const SEARCH_BLOCKS: usize = 64;
@@ -26,18 +27,18 @@ pub(super) struct FreeSpaceMap {
 
 #[derive(Default)]
 struct State {
-    /// Whether the map saved by an earlier writer has been loaded.
+    /// Whether the free-space map that an earlier writer instance saved has been loaded.
     loaded: bool,
     /// The free-space category of each block, rounded down. Zero if unknown.
     blocks: Vec<u8>,
-    /// The highest value of each group when it was last published.
+    /// The highest free-space category in each group of blocks, as of the last [`FreeSpaceMap::update_group_maximums`].
     published: Vec<u8>,
-    /// The group in which the last search of the published values ended.
+    /// The group of blocks at which the next search over all groups starts, which is where the last one ended.
     next_group: usize,
 }
 
 impl FreeSpaceMap {
-    /// Records the free space of a block, and returns a block of the same group with `wanted` bytes free, if one is
+    /// Records the free space of a block, and returns a block of the same group with `needed_bytes` free, if one is
     /// known.
     pub(super) fn record_and_find(&self, block: BlockNo, free: usize, wanted: usize) -> Option<BlockNo> {
         let mut state = self.state.lock();
@@ -46,7 +47,7 @@ impl FreeSpaceMap {
         state.find_in(group, required_category(wanted)?)
     }
 
-    /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `wanted` bytes free.
+    /// Returns up to `count` blocks, from `first` to the end of its group, that are known to have `needed_bytes` free.
     pub(super) fn find_several_in_group(&self, first: BlockNo, wanted: usize, count: usize) -> Vec<BlockNo> {
         let (state, Some(wanted)) = (self.state.lock(), required_category(wanted)) else { return Vec::new() };
         let rest_of_group =
@@ -59,7 +60,8 @@ impl FreeSpaceMap {
             .collect()
     }
 
-    /// Returns a block with `wanted` bytes free, searching the groups by their published maximums.
+    /// Returns a block with `needed_bytes` free, looking only in the groups of blocks whose stored maximum is high
+    /// enough.
     pub(super) fn find(&self, wanted: usize) -> Option<BlockNo> {
         let wanted = required_category(wanted)?;
         let mut state = self.state.lock();
@@ -84,7 +86,8 @@ impl FreeSpaceMap {
         self.state.lock().record(block, free);
     }
 
-    /// Recomputes the maximum of each group, which makes the recorded free space visible to all searches.
+    /// Recomputes the maximum free space of each group of blocks, which makes the recorded free space visible to all
+    /// searches.
     pub(super) fn publish(&self) {
         let mut state = self.state.lock();
         let groups = state.blocks.len().div_ceil(GROUP_BLOCKS);
@@ -102,7 +105,7 @@ impl FreeSpaceMap {
         self.state.lock().loaded
     }
 
-    /// Merges in the map saved by an earlier writer, for the blocks that have no newer value.
+    /// Merges in the free-space map that an earlier writer instance saved, for the blocks that have no newer value.
     fn load(&self, mut steps: Vec<u8>) {
         let mut state = self.state.lock();
         if !state.loaded {
@@ -123,7 +126,7 @@ impl FreeSpaceMap {
 const MAP_BYTES: usize = 8000;
 
 impl Heap {
-    /// Loads the map saved by an earlier writer, unless it is already loaded.
+    /// Loads the free-space map that an earlier writer instance saved, unless it is already loaded.
     pub(super) fn load_free_space(&self) -> PgResult<()> {
         if self.free_space.is_loaded() || self.is_overflow {
             return Ok(());
@@ -139,8 +142,8 @@ impl Heap {
         Ok(())
     }
 
-    /// Saves the map to its fork, for the next writer. Insertions do not save it, since their updates are only hints
-    /// and are cheap to rediscover.
+    /// Saves the free-space map to its fork, for the next writer instance. Insertions do not save it, since their
+    /// updates are only hints and are cheap to rediscover.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -206,7 +209,7 @@ impl State {
     }
 }
 
-/// Returns the lowest category that guarantees `wanted` free bytes, or `None` if no page can have that many.
+/// Returns the lowest free-space category that guarantees `needed_bytes`, or `None` if no page can have that many free.
 fn required_category(wanted: usize) -> Option<u8> {
     u8::try_from(wanted.div_ceil(STEP_BYTES).max(1)).ok()
 }

@@ -35,11 +35,14 @@ impl Heap {
         Ok(true)
     }
 
-    /// Atomically reads a row and replaces it with the result of `change`. `change` returns the new row, built by
-    /// [`crate::form_tuple`] and at most `max_bytes` long, or `None` to leave the row unchanged. Returns the LSN of the
-    /// change (for [`redoubt_txn::Backend::record_permanent_change`]), or `None` if there was none. `change` runs under
-    /// the page's latch, so it must be fast and must not block. The caller must write a time mark
-    /// ([`redoubt_txn::mark_time`]).
+    /// Atomically reads a row and replaces it with the result of `change`. Returns the LSN of the change (for
+    /// [`redoubt_txn::Backend::record_permanent_change`]), or `None` if there was none.
+    ///
+    /// `change` returns the new row, built by [`crate::form_tuple`] and at most `max_bytes` long, or `None` to leave
+    /// the row unchanged. It runs under the page's latch, so it must be fast and must not block.
+    ///
+    /// The caller must first log the current time with [`redoubt_txn::mark_time`], so that a restore to an earlier time
+    /// excludes the change.
     ///
     /// # Errors
     /// `XX001` if there is no row, `54000` if the new row does not fit on the page, or an error from `change` or from

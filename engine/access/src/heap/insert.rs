@@ -53,7 +53,8 @@ pub(super) enum MultiInsertKind {
     New,
     /// New, frozen rows, whose pages are marked all-visible.
     AllVisible,
-    /// Rows copied into storage that replaces a table's. They cause no conflicts with serializable transactions.
+    /// Rows that a table rewrite copies into the table's new storage. They cause no conflicts with serializable
+    /// transactions.
     Copied,
 }
 

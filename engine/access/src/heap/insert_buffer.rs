@@ -10,8 +10,8 @@ use crate::heap::toast::TOAST_THRESHOLD_BYTES;
 use crate::heap::{Heap, InsertOptions};
 use crate::tuple::{Tid, form_tuple, init_header};
 
-/// The maximum number of buffered rows. This also bounds the retained memory, since no retained vector has held more
-/// than [`TOAST_THRESHOLD_BYTES`].
+/// The maximum number of buffered rows. This also bounds the memory kept for reuse, because a row's buffer is freed if
+/// the row was larger than [`TOAST_THRESHOLD_BYTES`].
 const MAX_ROWS: usize = 256;
 const MAX_BYTES: usize = 8 * PAGE_BYTES;
 
@@ -29,7 +29,7 @@ pub struct InsertBuffer<'a> {
     txn: &'a Txn,
     options: InsertOptions<'a>,
     stamps: HeaderMode,
-    /// Row buffers, of which the first `rows` hold pending rows.
+    /// One buffer per row. The first `pending_rows` of them hold rows that have not been inserted yet.
     tuples: Vec<Vec<u8>>,
     rows: usize,
     bytes: usize,
@@ -58,7 +58,7 @@ impl<'a> InsertBuffer<'a> {
         Self { stamps: HeaderMode::Frozen, ..self }
     }
 
-    /// Leaves the headers of the rows as they are.
+    /// Makes the buffer store the rows with their existing MVCC headers, instead of filling in new ones.
     pub(super) fn preserving_headers(self) -> Self {
         Self { stamps: HeaderMode::Preserved, ..self }
     }

@@ -16,7 +16,8 @@ pub enum Liveness {
     Dead,
     /// The version with this TID is live.
     Live(Tid),
-    /// Whether the version with this TID is live depends on the outcome of this in-progress transaction.
+    /// The version with this TID may or may not be live, depending on the outcome of the in-progress transaction with
+    /// this ID.
     InProgress(Xid, Tid),
 }
 

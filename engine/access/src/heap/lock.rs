@@ -15,7 +15,7 @@ use crate::tuple::{Tid, TupleRef, mask};
 pub struct LockedRow {
     /// [`TmResult::Ok`], or the reason why the row was not locked.
     pub result: TmResult,
-    /// The version that was locked, or that could not be locked.
+    /// The TID of the row version that was locked, or that could not be locked.
     pub tid: Tid,
     /// Whether `tid` is a later version than the one requested.
     pub is_later_version: bool,
@@ -43,7 +43,7 @@ impl Heap {
         self.lock_in_queue(&mut RowQueue::for_version(self, txn, tid, mode), wait, buf)
     }
 
-    /// Like [`Heap::lock_tuple`], for the row of `queue`.
+    /// Like [`Heap::lock_tuple`], but uses the caller's position in the row's wait queue.
     ///
     /// # Errors
     /// Same as [`Heap::lock_tuple`].
@@ -91,7 +91,7 @@ impl Heap {
         self.lock_latest_in_queue(RowQueue::for_row(self, txn, tid, mode), wait, buf)
     }
 
-    /// Like [`Heap::lock_latest`], for the row of `queue`.
+    /// Like [`Heap::lock_latest`], but uses the caller's position in the row's wait queue.
     ///
     /// # Errors
     /// Same as [`Heap::lock_latest`].
@@ -137,9 +137,9 @@ impl Heap {
         }
     }
 
-    /// Handles a version in the update chain that this transaction has itself updated or deleted. Follows the chain to
-    /// the newest version and reports the command that created it, which may be later than the command that replaced
-    /// the first version.
+    /// Follows the update chain from a row version that the current transaction has itself updated or deleted. Returns
+    /// [`TmResult::SelfModified`] with the command that created the newest version, which may be later than the command
+    /// that replaced the first one, or [`TmResult::Deleted`] if the chain ends in a deletion.
     fn follow_own_updates(&self, txn: &Txn, mut at: Tid, buf: &mut FetchBuf) -> PgResult<TmResult> {
         while self.fetch_raw(at, buf)? {
             let stamps = buf.tuple().mvcc_header();
@@ -152,8 +152,11 @@ impl Heap {
         Err(PgError::internal(format!("a row of this transaction has no version at {at:?}")))
     }
 
-    /// Locks the version if nothing conflicts. If a transaction other than `followed` has replaced it with a compatible
-    /// update, locks nothing yet and returns the successor's TID and that transaction.
+    /// Locks a row version if nothing conflicts.
+    ///
+    /// If another transaction has replaced the version with an update that is compatible with the lock, the later
+    /// versions must be locked first. In that case this locks nothing, and returns the next version's TID and the
+    /// updating transaction. The caller then retries with that transaction as `followed_updater`.
     fn try_lock(
         &self,
         (txn, xid): (&Txn, Xid),
@@ -191,8 +194,8 @@ impl Heap {
         Ok(None)
     }
 
-    /// Locks the version that transaction `maker` created at `tid`, and all later versions, FOR KEY SHARE. Fails if a
-    /// later version was deleted or had its key changed.
+    /// Takes a FOR KEY SHARE lock on the row version that transaction `creator` created at `tid`, and on all later
+    /// versions. Fails if a later version was deleted or had its key changed.
     fn lock_successors(
         &self,
         txn: &Txn,
@@ -223,8 +226,8 @@ impl Heap {
 }
 
 /// Returns the TID of the next version and the transaction that created it, if the row version has an update that was
-/// not rolled back. A rolled-back update leaves its `ctid` behind, although VACUUM may have freed that slot or
-/// truncated its block.
+/// not rolled back. The `ctid` alone does not show this: a rolled-back update leaves it set, even after VACUUM has
+/// freed the slot that it points to or truncated that block.
 #[inline]
 fn non_aborted_update(txn: &Txn, row: TupleRef<'_>) -> Result<Option<(Tid, Xid)>, AttemptFailure> {
     let (next, maker) = (row.ctid(), row.xmax());

@@ -19,12 +19,12 @@ pub enum TmResult {
     Invisible,
     /// The current or a later command of this transaction has already deleted or updated the version.
     SelfModified {
-        /// The command that did so.
+        /// The ID of the command that deleted or updated the version.
         cmax: CommandId,
     },
     /// A committed transaction has updated the version.
     Updated {
-        /// The TID of the next version, or [`Tid::MOVED`] if it is in another partition.
+        /// The TID of the next version, or [`Tid::MOVED_PARTITIONS`] if it is in another partition.
         ctid: Tid,
         /// The updating transaction.
         xmax: Xid,
@@ -43,8 +43,9 @@ pub enum TmResult {
 pub(super) enum AttemptFailure {
     /// The caller must wait for these transactions to end.
     Busy(Vec<Xid>),
-    /// These transactions hold locks on a later version of the row. The caller waits for them outside the row's queue,
-    /// whose members may be waiting for a longer-lived lock on this version.
+    /// These transactions hold conflicting locks on a later version of the row. The caller must wait for them without
+    /// joining the row's wait queue, because transactions in that queue may be waiting for a longer-lived lock on this
+    /// version.
     LaterVersionBusy(Vec<Xid>),
     /// The operation cannot succeed, for the given reason.
     Permanent(TmResult),
@@ -101,7 +102,8 @@ pub(super) fn satisfies_update(
     check_xmax(txn, tuple, compatible)
 }
 
-/// Like [`Txn::depend_on`], for a commit whose LSN is already known. A durable commit creates no dependency.
+/// Makes `txn` depend on the durability of the commit of `xid`, like [`Txn::depend_on_xid`], when the commit's LSN is
+/// already known. Does nothing if the commit is already durable.
 #[inline]
 pub(super) fn depend_on_commit(txn: &Txn, xid: Xid, lsn: Lsn) {
     if lsn > txn.manager().space().pool().vdl() {
@@ -137,21 +139,23 @@ pub(super) fn check_xmax(
     }
 }
 
-/// A transaction's position in the wait queue for one row. Waiters get the row in arrival order, because each holds or
-/// queues for the row's heavyweight tuple lock while it waits for other transactions (PostgreSQL's `README.tuplock`).
+/// A transaction's position in the wait queue for one row. Waiters get the row in arrival order, because each takes the
+/// row's heavyweight tuple lock before it waits for other transactions (see PostgreSQL's `README.tuplock`).
 pub struct RowQueue<'a> {
     pub(super) heap: &'a Heap,
     pub(super) txn: &'a Txn,
     pub(super) tid: Tid,
     pub(super) mode: RowLockMode,
-    /// The later version whose queue this waiter was moved to while it slept.
+    /// The TID of a later version of the row, if this waiter was transferred to that version's wait queue while it
+    /// slept.
     pub(super) moved_to: Option<Tid>,
     lock: TupleLock<'a>,
 }
 
 impl<'a> RowQueue<'a> {
-    /// Creates a queue entry that follows updates. It is for a caller that, under READ COMMITTED, handles
-    /// [`TmResult::Updated`] by calling [`Heap::lock_latest_in_queue`] without losing its position.
+    /// Creates a queue entry that moves to the row's new version if the row is updated. Under READ COMMITTED, the
+    /// caller can then handle [`TmResult::Updated`] by calling [`Heap::lock_latest_with_queue_entry`], without losing
+    /// its position in the queue.
     #[inline]
     pub fn for_row(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         // FOR KEY SHARE may be able to lock a version that was replaced.
@@ -166,13 +170,15 @@ impl<'a> RowQueue<'a> {
         }
     }
 
-    /// Creates a queue entry for exactly this version, which does not follow updates.
+    /// Creates a queue entry for exactly this row version. The entry does not move to a new version if the row is
+    /// updated.
     #[inline]
     pub(super) fn for_version(heap: &'a Heap, txn: &'a Txn, tid: Tid, mode: RowLockMode) -> Self {
         Self { heap, txn, tid, mode, moved_to: None, lock: TupleLock::new(txn, tuple_lock_mode(mode), false) }
     }
 
-    /// Returns the version whose tuple lock this waiter holds, which makes it first in that queue.
+    /// Returns the TID of the row version whose tuple lock this waiter holds, if any. The holder is first in that
+    /// version's wait queue.
     fn locked_version(&self) -> Option<Tid> {
         let LockTag::Tuple { block, slot, .. } = self.lock.held()? else { return None };
         Some(Tid::new(block, slot))

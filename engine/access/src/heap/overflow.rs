@@ -32,8 +32,9 @@ use crate::value::{COMPRESSED, EXTERNAL, compressed};
 
 pub(super) const TOAST_POINTER_BYTES: usize = 11;
 const NEXT_CHUNK_TID_BYTES: usize = 6;
-/// The data bytes per chunk. A chunk is one free-space category smaller than a page, because the map rounds down and
-/// would otherwise never offer an empty page for it.
+/// The number of data bytes in a TOAST chunk. A chunk is smaller than a page by one free-space category (32 bytes). The
+/// free-space map rounds down, so it would otherwise never report even an empty page as having enough space for a
+/// chunk.
 const TOAST_CHUNK_BYTES: usize = MAX_TUPLE_BYTES - HEADER_BYTES - NEXT_CHUNK_TID_BYTES - STEP_BYTES;
 
 /// A pointer to an out-of-line value: its stored length and its first chunk.
@@ -75,7 +76,7 @@ impl Heap {
         Ok(self.stored_form(value)?.and_then(|stored| compression::method_name(&stored)))
     }
 
-    /// Returns the number of blocks in the overflow fork.
+    /// Returns the number of blocks in the overflow fork, which stores the table's TOAST values.
     ///
     /// # Errors
     /// Fails if a page cannot be read.
@@ -83,8 +84,8 @@ impl Heap {
         Ok(self.overflow()?.map_or(0, |overflow| overflow.nblocks()))
     }
 
-    /// Checks that each TOAST chunk links to the next. With `waits`, waits for the transactions that have modified
-    /// chunks, so that their values are checked too.
+    /// Checks that each TOAST chunk links to the next. With `wait_for_writers`, waits for the transactions that have
+    /// modified chunks, so that their values are checked too.
     ///
     /// # Errors
     /// `XX001` for a broken link. Also fails if waiting fails or a page cannot be read.
@@ -234,7 +235,7 @@ impl Heap {
         if value.len() == reference.len { Ok(value) } else { Err(missing_chunk_error()) }
     }
 
-    /// Returns the overflow fork, if the table has one.
+    /// Returns the overflow fork, which stores out-of-line TOAST values, if the table has one.
     ///
     /// # Errors
     /// Fails if a page cannot be read.

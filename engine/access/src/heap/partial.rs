@@ -44,19 +44,20 @@ impl<'a> PartialTuple<'a> {
         (!self.0.has_flag(mask::EXTERNAL)).then_some(self.0)
     }
 
-    /// See [`TupleRef::mvcc_header`].
+    /// Returns the header fields that determine visibility.
     #[inline]
     pub fn mvcc_header(self) -> MvccHeader {
         self.0.mvcc_header()
     }
 
-    /// See [`TupleRef::reported_xmax`].
+    /// Returns the value of the system column `xmax`; see [`TupleRef::reported_xmax`].
     pub fn reported_xmax(self) -> Xid {
         self.0.reported_xmax()
     }
 
     /// Whether `new` has the same value as this version, byte for byte, in every column marked in `columns`. This
-    /// version may predate a column, or a change of its type. An out-of-line value equals only the same TOAST pointer.
+    /// version may have been stored before a column was added or had its type changed. Out-of-line values are equal
+    /// only if their TOAST pointers are.
     ///
     /// # Errors
     /// `XX001` if the data is corrupt.
@@ -136,7 +137,8 @@ impl Heap {
         Ok(StoredToastPointer { len: value.stored_bytes as usize, first: Tid::new(value.block, value.slot) })
     }
 
-    /// Like [`Heap::fetch_any`], but detoasts only the zero-based columns for which `is_wanted` returns true.
+    /// Like [`Heap::fetch_ignoring_visibility`], but detoasts only the zero-based columns for which `is_wanted` returns
+    /// true.
     ///
     /// # Errors
     /// Fails if a page cannot be read.
@@ -154,8 +156,8 @@ impl Heap {
         Ok(found)
     }
 
-    /// Like [`crate::form_tuple`], for a new version of one of this table's rows. The new version reuses the TOAST
-    /// pointers of unread values.
+    /// Like [`crate::form_tuple`], for a new version of one of this table's rows. For out-of-line values that were
+    /// never detoasted, the new version reuses the existing TOAST pointers.
     ///
     /// # Errors
     /// Same as [`crate::form_tuple`].

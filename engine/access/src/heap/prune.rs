@@ -18,11 +18,11 @@ use crate::tuple::{Tid, TupleRef, mask};
 pub(super) struct PrunePlan {
     /// The slots that become redirects, each with its target.
     redirects: Vec<(u16, u16)>,
-    /// Slots that become stubs of dead rows.
+    /// The slots that become dead line pointers (PostgreSQL's `LP_DEAD`).
     dead: Vec<u16>,
     /// Slots that become unused.
     unused: Vec<u16>,
-    /// The union of `redirects`, `dead` and `unused`.
+    /// All slots that pruning changes: the union of `redirects`, `dead_slots` and `unused_slots`.
     changed: SlotSet,
     /// The page's new prune hint: the oldest `xmax` among the remaining versions.
     hint: Option<Xid>,
@@ -45,10 +45,10 @@ impl SlotSet {
 /// The maximum MTR space needed to prune one page: one operation of a few bytes per slot.
 pub(super) const PRUNING_BYTES: usize = 4096;
 
-/// Pruning should free space for one extra version per this many slots, since every slot adds to the cost of pruning
-/// and compaction.
+/// The number of slots on a page for which space for one future row version is reserved after pruning. Pruning and
+/// compaction cost more on a page with many slots, so such a page gets a larger reserve and is pruned less often.
 const SLOTS_PER_SPARE_VERSION: u16 = 40;
-/// The limit on that extra space, as a percentage of the page.
+/// The maximum space that is kept free for future HOT updates after a page is pruned, as a percentage of the page.
 pub(super) const MAX_SPARE_PERCENT: u8 = 3;
 const MAX_SPARE_BYTES: usize = PAGE_BYTES * MAX_SPARE_PERCENT as usize / 100;
 
@@ -140,7 +140,8 @@ impl PrunePlan {
         roots.filter(|root| matches!(item(page, **root), Item::Tuple(_))).count() + self.unused.len()
     }
 
-    /// Returns the number of removed versions minus the number of dead stubs created.
+    /// Returns the number of versions that the plan removes, minus the number of dead line pointers that it leaves for
+    /// vacuum.
     pub(super) fn reclaimed_count(&self, page: &Page) -> u32 {
         self.removed_count(page).saturating_sub(self.dead.len()) as u32
     }
@@ -178,8 +179,9 @@ pub(super) fn spare_bytes(page: &Page, len: usize) -> usize {
     len * usize::from(page.slot_count() / SLOTS_PER_SPARE_VERSION).min(most_versions)
 }
 
-/// Returns the free space that vacuum records in the free-space map. It is zero for a page that has little more than
-/// the spare space for its HOT updates, since rows would have to move away again to regain that space.
+/// Returns the free space that vacuum records for a page in the free-space map. Returns zero if the page has little
+/// more than the space reserved for its HOT updates. If new rows filled that space, updated rows would have to move to
+/// other pages.
 pub(super) fn advertised_free_bytes(page: &Page) -> usize {
     let free = page.reclaimable_free_bytes();
     let is_spare = free < 2 * MAX_SPARE_BYTES

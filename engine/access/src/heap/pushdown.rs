@@ -1,4 +1,5 @@
-//! Filter pushdown: a scan lets the storage nodes filter the pages that are not cached (decision 19).
+//! Filter pushdown: a scan lets the storage nodes filter the pages that are not cached
+//! (`docs/decisions/0019-storage-filters-versions.md`).
 //!
 //! Rows are returned with their headers, so their visibility is checked as usual.
 
@@ -21,8 +22,8 @@ use crate::value;
 
 /// The minimum table size for pushdown. Smaller tables are better read into the buffer pool.
 const MIN_PUSHDOWN_BLOCKS: BlockNo = 1024;
-/// The size of a scan's first request, in blocks. It is small because the scan may end early; later requests grow
-/// enough to keep all nodes busy.
+/// The number of blocks in a scan's first request for filtered pages. It is small because the scan may end early; later
+/// requests grow enough to keep all storage nodes busy.
 const FIRST_WINDOW: usize = 16;
 const MAX_WINDOW: usize = 768;
 
@@ -41,8 +42,8 @@ pub enum Condition {
         column: u16,
         /// The comparison results that satisfy the condition, as bits from [`redoubt_page::filter`].
         passing: u8,
-        /// The value to compare with. It has the column's type, or any integer type for an integer column. Every value
-        /// compares greater than NULL.
+        /// The value to compare with. It has the column's type, or any integer type for an integer column. If it is
+        /// NULL, every column value compares greater.
         value: Datum,
         /// Whether trailing spaces are ignored.
         is_padded: bool,
@@ -76,11 +77,12 @@ impl Condition {
 }
 
 impl Pushdown {
-    /// Creates a pushdown. Storage may omit rows that fail one of the `conditions`, and may return NULL for columns
-    /// other than the zero-based `columns`.
+    /// Creates a pushdown. Storage nodes may omit rows that fail one of the `conditions`, and may return NULL for
+    /// columns other than the zero-based `columns`.
     ///
-    /// Pass `roles`, one per column, if there are no other conditions and the rows are only aggregated. For all-visible
-    /// blocks, the scan may then return synthetic rows with the same totals.
+    /// If the query has no other conditions and only aggregates the rows, pass `roles`, which says how each column is
+    /// grouped or aggregated. For all-visible blocks, the scan may then return synthetic rows that give the same
+    /// aggregate results.
     pub fn new(
         conditions: &[Condition],
         columns: impl Iterator<Item = usize>,
@@ -122,12 +124,12 @@ impl Pushdown {
         })
     }
 
-    /// Whether storage can pre-aggregate the rows.
+    /// Whether storage nodes can partially aggregate the rows before returning them.
     pub fn pre_aggregates(&self) -> bool {
         self.pre_aggregates
     }
 
-    /// Whether storage can test any of the conditions.
+    /// Whether storage nodes can evaluate at least one of the conditions, and so filter out rows.
     pub fn drops_rows(&self) -> bool {
         self.drops_rows
     }
@@ -139,8 +141,8 @@ impl Pushdown {
 }
 
 impl Heap {
-    /// Whether a scan should use pushdown. Filtered pages are not cached, so a table that fits in memory is filtered on
-    /// its first scan and read into the cache on the next.
+    /// Whether a scan of this table should let the storage nodes filter its pages. Filtered pages are not cached, so a
+    /// table that fits in memory is filtered only on its first scan, and read into the buffer pool on the next.
     pub fn is_worth_pushdown(&self) -> bool {
         let blocks = self.nblocks();
         let fits = blocks as usize <= self.pool().capacity_pages();
@@ -181,8 +183,9 @@ impl FilteredPageWindow {
     }
 }
 
-/// Compiles a condition into storage tests. Tests are emitted from last to first, so that their jump targets are known.
-/// Returns the index of the entry test, or `None` if storage cannot test the condition.
+/// Compiles a condition into tests that storage nodes can run. Tests are emitted from last to first, so that their jump
+/// targets are known. Returns the index of the test to run first, or `None` if storage nodes cannot evaluate the
+/// condition.
 fn emit(condition: &Condition, on_pass: u8, on_fail: u8, tests: &mut Vec<FieldTest>) -> Option<u8> {
     match condition {
         Condition::All(terms) => emit_all(terms, on_pass, on_fail, tests),

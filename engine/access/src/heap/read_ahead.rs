@@ -18,7 +18,7 @@ impl Heap {
         self.space.read_ahead(&self.main, blocks, access);
     }
 
-    /// Prefetches the first of `rows` (block and slot) into the CPU cache, if their pages are in the buffer pool.
+    /// Prefetches the first few of `rows` (block and slot) into the CPU cache, if their pages are in the buffer pool.
     pub fn prefetch_rows(&self, rows: impl Iterator<Item = (BlockNo, u16)>) {
         self.space.prefetch_items(&self.main, rows);
     }
@@ -27,7 +27,7 @@ impl Heap {
         self.space.pages_of(&self.main, blocks)
     }
 
-    /// Pins the block of a TOAST chunk, and reads ahead for the `more_pieces` chunks that follow it.
+    /// Pins the block of a TOAST chunk, and reads ahead for the value's `remaining_chunks`.
     pub(super) fn pin_chunk(&self, block: BlockNo, more_pieces: usize) -> PgResult<PinnedPage> {
         let before = ColdReads::now();
         let pin = self.pin(block)?;
@@ -50,7 +50,8 @@ pub(super) struct ChunkReadAhead {
 
 impl ChunkReadAhead {
     fn blocks_to_prefetch(&mut self, heap: &Heap, block: BlockNo, more_pieces: usize) -> Range<BlockNo> {
-        /// The number of blocks that other sessions may have written in between.
+        /// The largest gap, in blocks, between TOAST chunks that still counts as sequential access. Other sessions may
+        /// have written the blocks in the gap.
         const GAP: BlockNo = 4;
         let (Range { start, end }, more) = (self.fetched.clone(), more_pieces as BlockNo);
         if self.fetched.contains(&block) {

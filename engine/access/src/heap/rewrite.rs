@@ -12,11 +12,13 @@ use crate::heap::page::tuple;
 use crate::heap::{Heap, InsertBuffer, InsertOptions};
 use crate::tuple::{Tid, TupleRef, XMAX_OFFSET, copy_header, detach_from_chain, encode_xmax_fields, mask};
 
-/// The maximum number of updates for which only one of the two versions has been copied; they take 17 MB. Beyond that,
-/// an update stays unlinked and looks like a deletion, so a transaction that tries to follow it fails with `40001`.
+/// The maximum number of updates that a table rewrite tracks while only one of their two row versions has been copied.
+/// That many take 17 MB. Further updates are not linked and look like deletions, so a transaction that tries to follow
+/// one fails with `40001`.
 const MAX_UNRESOLVED_LINKS: usize = 400_000;
 
-/// The one of an update's two versions that was copied first, with its new TID.
+/// The old or the new row version of an update, which has been copied while the other has not yet. Holds its TID in the
+/// new storage.
 enum UnpairedVersion {
     Replaced { tid: Tid, changes_key: bool },
     Successor(Tid),
@@ -28,9 +30,10 @@ pub struct HeapRewrite<'a> {
     txn: &'a Txn,
     options: InsertOptions<'a>,
     horizon: Horizon,
-    /// Buffers the versions that need no link, whose new TIDs therefore do not matter.
+    /// Buffers the row versions that need not be linked into an update chain, so that their new TIDs are not needed.
     buffer: InsertBuffer<'a>,
-    /// The unpaired versions, keyed by the old TID of the update's new version and the updating transaction.
+    /// The copied row versions that still have to be linked to the other version of their update. The key identifies
+    /// the update: the original TID of its new version, and the updating transaction.
     unresolved_links: FxHashMap<(Tid, Xid), UnpairedVersion>,
 }
 
@@ -85,7 +88,8 @@ impl<'a> HeapRewrite<'a> {
         self.buffer.flush()
     }
 
-    /// Links the two versions of an update if the other one has been copied. Otherwise records this one.
+    /// Records that one of an update's two row versions has been copied. If the other was copied earlier, links the old
+    /// version to the new one.
     fn pair(&mut self, update: (Tid, Xid), half: UnpairedVersion) -> PgResult<()> {
         match (self.unresolved_links.remove(&update), half) {
             (Some(UnpairedVersion::Replaced { tid, changes_key }), UnpairedVersion::Successor(next))

@@ -50,11 +50,12 @@ pub struct HeapScan {
     detoasted: Vec<u8>,
     /// The one-based slots of the current block that are visible to the snapshot.
     visible: Vec<u16>,
-    /// The index in `visible` of the last returned row. It is out of range when the block is finished.
+    /// The index in `visible_slots` of the last returned row. It is out of range when the block is finished.
     position: isize,
     ahead: ScanReadAhead,
     filtered: Option<FilteredPageWindow>,
-    /// If storage has pre-aggregated the block: a synthetic row for each element of `visible`.
+    /// The rows that replace those of the current block if a storage node has pre-aggregated it, one for each element
+    /// of `visible_slots`.
     synthetic_rows: SyntheticRows,
     /// The direction in which all rows have been returned, if any.
     done: Option<Direction>,
@@ -64,7 +65,7 @@ pub struct HeapScan {
 }
 
 impl Heap {
-    /// Returns an LSN for each block that changes whenever the block is modified ([`redoubt_buffer::LastChanges`]).
+    /// Returns, for each block, an LSN that changes whenever the block is modified ([`redoubt_buffer::LastChanges`]).
     ///
     /// # Errors
     /// Fails if the relation's block map cannot be read from the volume.
@@ -184,7 +185,7 @@ impl HeapScan {
         Ok(Some((tid, row_at(&self.page, tid, self.synthetic_rows.get(self.position as usize)).into())))
     }
 
-    /// Returns the row that [`HeapScan::next_partial`] returned last.
+    /// Returns the row that [`HeapScan::next_without_detoasting`] returned last.
     #[inline]
     pub fn current(&self) -> Option<PartialTuple<'_>> {
         let tid = Tid::new(self.block?, self.current_slot()?);

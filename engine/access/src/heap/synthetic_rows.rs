@@ -1,5 +1,6 @@
-//! Synthetic rows that replace the rows that storage has pre-aggregated (decision 19). They have the same keys, count,
-//! sums, minimums and maximums, so the aggregates above the scan need no special handling.
+//! Synthetic rows that replace the rows that storage nodes have pre-aggregated
+//! (`docs/decisions/0019-storage-filters-versions.md`). They have the same keys, count, sums, minimums and maximums, so
+//! the aggregates above the scan need no special handling.
 
 use std::ops::Range;
 
@@ -10,7 +11,8 @@ use redoubt_page::filter::Group;
 use crate::tuple::HEADER_BYTES;
 use crate::value::{self, ValueReader};
 
-/// The synthetic rows of one page.
+/// The rows generated for a page that a storage node has pre-aggregated. They give the same aggregate results as the
+/// page's real rows.
 #[derive(Default)]
 pub(super) struct SyntheticRows {
     bytes: Vec<u8>,

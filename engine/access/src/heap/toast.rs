@@ -15,14 +15,17 @@ use crate::heap::{Heap, MAX_TUPLE_BYTES};
 use crate::tuple::{HEADER_BYTES, TupleRef, mask, set_external};
 use crate::value::compressed;
 
-/// Rows up to this length are stored unchanged, so that four fit on a page, as in PostgreSQL.
+/// The row length above which values are compressed or moved out of line. Four rows of this length fit on a page, as in
+/// PostgreSQL.
 pub(super) const TOAST_THRESHOLD_BYTES: usize = 2032;
 /// The target row size when there are no [`ToastOptions`]. Catalog rows may be overwritten in place, so they are
 /// toasted only at a larger size.
 const CATALOG_TARGET_BYTES: usize = 4000;
-/// Smaller values are left unchanged in any row that fits on a page, because moving them saves little.
+/// The minimum size of a value that is compressed or moved out of line, since that saves little on a smaller one.
+/// Smaller values are moved only if the row would otherwise not fit on a page.
 const MIN_VALUE_BYTES: usize = 64;
-/// A larger value is moved out of line however well it compresses, so that scans and updates need not read it.
+/// The largest uncompressed size of a value that may stay inline. A larger value is moved out of line however well it
+/// compresses, so that scans and updates need not read it.
 const MAX_INLINE_UNCOMPRESSED_BYTES: usize = 4000;
 
 /// A table's settings for storing large values.
@@ -37,8 +40,8 @@ pub struct ToastOptions {
 }
 
 impl ToastOptions {
-    /// Returns whether a column's values stay inline in any row that fits on a page, and their compression method, if
-    /// any.
+    /// Returns a column's TOAST strategy: whether its values should stay inline as long as the row fits on a page, and
+    /// their compression method, if any.
     fn column_strategy(&self, column: usize) -> (bool, Option<char>) {
         let (storage, method) = self.columns.get(column).copied().unwrap_or(('x', '\0'));
         let method = if method == '\0' { self.default_method } else { method };
@@ -46,8 +49,8 @@ impl ToastOptions {
     }
 }
 
-/// The result of toasting a row, with the out-of-line values to delete if the row is stored (`unreferenced`) or is not
-/// (`created`).
+/// The result of toasting a row. If the row is then stored, the caller deletes `unreferenced_values`; if not, it
+/// deletes `created_values`.
 #[derive(Default)]
 pub(super) struct ToastResult {
     /// The row with TOAST pointers and compressed values, or `None` if it is stored unchanged.
@@ -149,7 +152,8 @@ impl<'a> RowToaster<'a> {
         if self.bytes > MAX_TUPLE_BYTES { self.move_out_short_values(&|at| rule(at).0) } else { Ok(()) }
     }
 
-    /// Makes a row with many small values fit on a page. The columns that prefer inline storage are moved last.
+    /// Moves small values out of line until the row fits on a page. The columns that prefer inline storage are moved
+    /// last.
     fn move_out_short_values(&mut self, stays: &dyn Fn(usize) -> bool) -> PgResult<()> {
         let mut columns = Vec::from_iter(0..self.values.len());
         columns.retain(|&at| self.values[at].len() > TOAST_POINTER_BYTES);
@@ -164,8 +168,8 @@ impl<'a> RowToaster<'a> {
         Ok(())
     }
 
-    /// Replaces a value with the compressed form that it was read in, or with the old version's stored form of it. If
-    /// there is neither, compresses it.
+    /// Compresses the value at index `at`, reusing earlier work where possible: the replaced row version's stored form
+    /// if the value is unchanged, or else the cached compressed form in which the value was read.
     fn compress(&mut self, at: usize, method: Option<char>) -> PgResult<()> {
         let (value, old) = (&*self.values[at], self.old.get(at).copied().unwrap_or_default());
         let is_longer = StoredToastPointer::decode(old).is_some_and(|reference| reference.len > value.len());

@@ -22,8 +22,8 @@ use crate::tuple::{Tid, XMAX_OFFSET, encode_xmax_fields, init_header, mask};
 /// Information about an update that the caller provides.
 #[derive(Clone, Copy, Debug)]
 pub struct UpdateOptions<'a> {
-    /// Whether a column that a foreign key may reference changes: a column of a unique index that is neither partial
-    /// nor on expressions. Such an update conflicts with FOR KEY SHARE.
+    /// Whether the update changes a column that a foreign key may reference, that is, a column of a unique index that
+    /// is neither partial nor on expressions. Such an update conflicts with FOR KEY SHARE.
     pub key_changed: bool,
     /// Whether a column used by any index changes, so that the new version needs index entries.
     pub indexed_changed: bool,
@@ -96,7 +96,8 @@ impl Heap {
         )
     }
 
-    /// Like [`Heap::update`], for the row of `queue`, whose mode must be [`UpdateOptions::lock_mode`].
+    /// Like [`Heap::update`], but uses the caller's position in the row's wait queue, whose lock mode must be
+    /// [`UpdateOptions::lock_mode`].
     ///
     /// # Errors
     /// Same as [`Heap::update`].
@@ -230,8 +231,9 @@ impl Update<'_> {
         Ok(Some(HeapUpdateResult { result: TmResult::Ok, tid, hot }))
     }
 
-    /// Whether this is an update by a trigger, on a page that the triggering COPY has written to. Slots freed there
-    /// would put later input lines before earlier ones.
+    /// Whether a COPY that is running in this backend has inserted rows on this page, which means that the update comes
+    /// from one of its triggers. If slots were freed on such a page, COPY would reuse them and store later input lines
+    /// before earlier ones.
     fn is_being_loaded_by_copy(&self, page: &Page) -> bool {
         let copy = self.txn.backend().progress.for_command(Command::Copy);
         copy.is_some_and(|(table, _)| table == self.heap.table().relation)

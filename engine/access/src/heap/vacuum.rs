@@ -1,9 +1,9 @@
 //! Vacuum, which removes the row versions that no snapshot can see from a table and its indexes, and updates the
 //! free-space and visibility maps.
 //!
-//! It has three passes, like PostgreSQL's lazy vacuum: prune each page, leaving dead stubs where index entries point;
-//! remove those entries from every index; remove the stubs. The last two passes also run early whenever the list of
-//! dead rows is full. Transaction IDs have 64 bits, so rows never need freezing.
+//! It has three passes, like PostgreSQL's lazy vacuum: prune each page, leaving dead line pointers (stubs) where index
+//! entries point; remove those entries from every index; free the dead line pointers. The last two passes also run
+//! early whenever the list of dead rows is full. Transaction IDs have 64 bits, so rows never need freezing.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::heap::visibility_map::is_all_visible;
 use crate::tuple::{Tid, TupleRef};
 use crate::workers::Workers;
 
-/// Phases of `pg_stat_progress_vacuum`.
+/// The number of the "scanning heap" phase in `pg_stat_progress_vacuum`.
 const SCANNING_HEAP: usize = 1;
 const VACUUMING_INDEXES: usize = 2;
 const VACUUMING_HEAP: usize = 3;
@@ -42,15 +42,15 @@ pub struct VacuumOptions {
     pub all_pages: bool,
     /// The maximum number of dead TIDs to collect before vacuuming the indexes. Each takes 8 bytes.
     pub max_dead_rows: usize,
-    /// Whether to remove index entries. If not, dead rows leave their stubs. `None` removes them unless there are only
-    /// a few.
+    /// Whether to remove the index entries of dead rows. If not, the rows' dead line pointers remain too. With `None`,
+    /// the entries are removed unless there are only a few.
     pub index_cleanup: Option<bool>,
     /// The parallel workers, each of which vacuums one index at a time.
     pub workers: Workers,
     /// Whether to vacuum the overflow (TOAST) fork too.
     pub process_toast: bool,
-    /// Vacuuming a table larger than this does not evict other pages from the buffer pool. If `None`, the limit depends
-    /// on the size of the pool.
+    /// The table size, in pages, above which vacuum avoids evicting other pages from the buffer pool. If `None`, the
+    /// limit depends on the size of the pool.
     pub buffer_limit_pages: Option<u32>,
     /// The number of pages after which to pause, and the length of the pause.
     pub pause: Option<(u32, std::time::Duration)>,
@@ -190,7 +190,7 @@ impl Heap {
         self.scan_empty_tail(max_blocks, || Ok(()))
     }
 
-    /// Counts as [`Heap::count_empty_tail`] does, and calls `check` before each block.
+    /// Like [`Heap::count_empty_tail_blocks`], but calls `check` before each block and stops at its first error.
     fn scan_empty_tail(&self, max_blocks: u32, check: impl Fn() -> PgResult<()>) -> PgResult<u32> {
         let (end, window) = (self.nblocks(), self.max_read_ahead().max(1));
         let first = end.saturating_sub(max_blocks);
@@ -233,7 +233,7 @@ impl Vacuum<'_> {
         }
     }
 
-    /// Removes dead versions from a page, and records the dead stubs that remain.
+    /// Removes dead row versions from a page, and records the TIDs of the dead line pointers that remain.
     fn prune(&mut self, block: BlockNo) -> PgResult<()> {
         let heap = self.heap;
         heap.pool().throttle()?;
@@ -279,8 +279,8 @@ impl Vacuum<'_> {
         Ok((plan, content))
     }
 
-    /// Starts prefetching two windows of the blocks to be scanned, and returns the block at which the first window
-    /// ends.
+    /// Starts prefetching the blocks that vacuum will scan from `first` on, up to twice the read-ahead distance.
+    /// Returns the block halfway through them, at which the caller should prefetch again.
     fn prefetch_from(&self, first: BlockNo, all_pages: bool) -> PgResult<BlockNo> {
         let (heap, most, mut blocks) = (self.heap, self.heap.max_read_ahead(), Vec::new());
         for block in first..self.stats.pages {
@@ -295,8 +295,8 @@ impl Vacuum<'_> {
         Ok(blocks.get(most).copied().unwrap_or(self.stats.pages))
     }
 
-    /// Whether there are too few dead rows to justify reading every index. Their stubs are then left for a later
-    /// vacuum.
+    /// Whether there are too few dead rows to justify reading every index. Their dead line pointers are then left for a
+    /// later vacuum.
     fn may_bypass_indexes(&self) -> bool {
         let pages = self.dead.chunk_by(|a, b| a.block == b.block).count();
         self.stats.index_passes == 0
@@ -304,7 +304,7 @@ impl Vacuum<'_> {
             && pages < self.stats.pages as usize / BYPASS_PAGES
     }
 
-    /// Removes the index entries of the dead rows, then their stubs.
+    /// Removes the index entries of the dead rows, and then frees their line pointers.
     fn remove_dead(&mut self, workers: Workers) -> PgResult<()> {
         if self.dead.is_empty() {
             return Ok(());
@@ -393,7 +393,7 @@ fn dead_stub_slots(page: &Page) -> Vec<u16> {
     items(page).filter_map(|(slot, item)| matches!(item, Item::Dead).then_some(slot)).collect()
 }
 
-/// Removes those of `slots` that hold stubs.
+/// Frees those of `slots` that hold dead line pointers.
 fn remove_stubs(mtr: &mut Mtr<'_>, page: LatchHandle, slots: &[u16]) {
     for &slot in slots {
         if matches!(item(mtr.page(page), slot), Item::Dead) {

@@ -25,7 +25,7 @@ struct Version {
     live: bool,
 }
 
-/// One row and its versions, as returned by [`RowVersions::next_row`].
+/// One row and its versions, as returned by [`RowVersionScan::next_row`].
 #[derive(Debug)]
 pub struct RowChain<'a> {
     /// The root of the row's HOT chain, which index entries point to.
@@ -45,7 +45,7 @@ impl RowChain<'_> {
 }
 
 /// A scan over all rows of a table that any snapshot may see. The caller must hold a lock that excludes writers, or use
-/// [`RowVersions::visible_to`]. Changes by the caller's own transaction count as committed.
+/// [`RowVersionScan::visible_to_snapshot`]. Changes by the caller's own transaction count as committed.
 pub struct RowVersions<'a> {
     heap: Arc<Heap>,
     txn: &'a Txn,
@@ -96,7 +96,7 @@ impl<'a> RowVersions<'a> {
         RowVersions { filter: VersionFilter::VisibleTo(snapshot), ..Self::new(heap, txn) }
     }
 
-    /// Like [`RowVersions::visible_to`], but also returns the versions that only older snapshots see.
+    /// Like [`RowVersionScan::visible_to_snapshot`], but also returns the versions that only older snapshots see.
     pub fn created_before(heap: Arc<Heap>, txn: &'a Txn, snapshot: Snapshot) -> Self {
         RowVersions { filter: VersionFilter::CreatedBefore(snapshot), ..Self::new(heap, txn) }
     }
@@ -129,11 +129,11 @@ impl<'a> RowVersions<'a> {
         }
     }
 
-    /// Returns the row with this root, for callers that need rows in another order. Returns `None` if
-    /// [`RowVersions::next_row`] would skip it.
+    /// Returns the row whose HOT chain starts at `root`, for callers that do not read rows in physical order. Returns
+    /// `None` if [`RowVersionScan::next_row`] would skip the row.
     ///
     /// # Errors
-    /// Same as [`RowVersions::next_row`].
+    /// Same as [`RowVersionScan::next_row`].
     pub fn row_at(&mut self, root: Tid) -> PgResult<Option<RowChain<'_>>> {
         if self.slot == u16::MAX || self.block != root.block + 1 {
             self.load(root.block, Access::Normal)?;

@@ -92,8 +92,9 @@ pub(super) struct ChangeTarget {
 }
 
 impl ChangeTarget {
-    /// Latches the block, or requests a retry if its all-visible flag has been set since it was pinned. The MTR needs
-    /// space for two records. Several targets must be latched in ascending block order.
+    /// Latches the block. Fails with [`AttemptFailure::Retry`] if the block has become all-visible since it was pinned,
+    /// because its visibility map page must then be pinned first. The MTR needs space for two records. Several blocks
+    /// must be latched in ascending order.
     #[inline]
     pub(super) fn latch(&self, mtr: &mut Mtr<'_>) -> Result<LatchHandle, AttemptFailure> {
         let page = mtr.latch(&self.pin);
@@ -137,8 +138,8 @@ impl Heap {
         Ok(target)
     }
 
-    /// Calls `look` on a block that is about to be modified, and pins its visibility map page if that must be modified
-    /// too.
+    /// Calls `inspect` on a block that is about to be modified, and pins its visibility map page if that must be
+    /// modified too.
     pub(super) fn inspect_before_change<T>(
         &self,
         target: &mut ChangeTarget,
@@ -163,7 +164,7 @@ impl Heap {
         self.is_all_visible_cached(block, &mut VisibilityMapPin::default())
     }
 
-    /// Like [`Heap::is_all_visible`], but reuses the map page pinned in `kept` across calls.
+    /// Like [`Heap::is_all_visible`], but reuses the visibility map page pinned in `map_pin` across calls.
     ///
     /// # Errors
     /// Returns any error from the volume.

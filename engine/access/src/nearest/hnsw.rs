@@ -25,7 +25,8 @@ const LINKS: u8 = b'N';
 const ROW: u8 = b'R';
 const VECTOR: u8 = b'V';
 
-/// The maximum width of a graph search. A wider search scans all vectors instead.
+/// The maximum number of candidates that an HNSW graph search tracks. A search that needs more scans all vectors
+/// instead.
 const MAX_WIDTH: usize = 20_000;
 /// The memory overhead of a cached vector, in addition to its coordinates.
 const CACHE_ENTRY_OVERHEAD_BYTES: usize = 64;
@@ -37,8 +38,8 @@ pub(super) type RemovalSet = FxHashSet<u64>;
 /// node.
 #[derive(Default)]
 pub(crate) struct GraphLocks {
-    /// The nodes that vacuum is removing. Insertions lock this shared; adding an entry point or changing the set locks
-    /// it exclusively.
+    /// The nodes that vacuum is removing. Insertions hold this lock in shared mode. It is held exclusively to add an
+    /// entry point or to change the set.
     being_removed: RwLock<Arc<RemovalSet>>,
     /// Held while a node is created or a row is added to it.
     nodes: [Mutex<()>; 32],
@@ -92,8 +93,8 @@ impl VectorIndex {
         tree.insert(&key(ROW, node, &[]), row, &[])
     }
 
-    /// Adds the rows of the `width` nearest nodes to `round`. If the graph search finds fewer nodes, adds all rows
-    /// instead and returns true.
+    /// Searches the HNSW graph and adds the rows of the `width` nearest nodes to `round`. If it finds fewer nodes than
+    /// that, adds all rows of the index instead and returns true.
     pub(super) fn search_graph(
         &mut self,
         query: &[u8],
@@ -231,7 +232,8 @@ impl Graph for VectorIndex {
         lookups.start();
     }
 
-    /// Most candidates are examined only once, so their vectors are not added to the cache.
+    /// Returns a node with its distance from `query`. Most candidates are examined only once, so their vectors are not
+    /// added to the cache.
     fn candidate(&mut self, node: u64, query: &[u8]) -> PgResult<Option<Candidate>> {
         let class = self.class;
         let measure =
@@ -267,7 +269,8 @@ fn hash_vector(vector: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Returns the highest level of a node. One in `m` nodes reaches each next level.
+/// Returns the highest HNSW level on which a node appears. Of the nodes on each level, one in `m` also appears on the
+/// level above.
 fn node_level(node: u64, m: usize) -> u8 {
     (u64::MAX / node.max(1)).ilog(m as u64) as u8
 }

@@ -11,7 +11,8 @@ use redoubt_functions::random::Prng;
 const CENTRE: u8 = b'C';
 pub(super) const MEMBER: u8 = b'L';
 
-/// The list for rows that were inserted while there were no centres. Every search reads it.
+/// The number of the IVFFlat list that holds the rows inserted while the index had no centres. Every search reads this
+/// list.
 const UNASSIGNED: usize = 0xffff;
 const SAMPLES_PER_LIST: usize = 50;
 const ITERATIONS: usize = 10;

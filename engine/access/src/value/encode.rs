@@ -11,8 +11,9 @@ pub fn encode(datum: &Datum, out: &mut Vec<u8>) -> PgResult<()> {
     encode_nested(datum, out, 0)
 }
 
-/// Returns the stored form of a value, if it has one of at most `max_bytes`. The limit should be a few thousand bytes,
-/// so that only a value that exceeds it anyway can run out of memory.
+/// Returns the stored form of a value, or `None` if it cannot be stored or is longer than `max_bytes`. Running out of
+/// memory also gives `None`, so `max_bytes` should be only a few thousand: a value that runs out of memory is then too
+/// long anyway.
 pub fn encode_short(datum: &Datum, max_bytes: usize) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     redoubt_functions::interrupts::hold_interrupts(|| encode(datum, &mut bytes)).ok()?;
@@ -79,8 +80,8 @@ pub(super) fn encode_nested(datum: &Datum, out: &mut Vec<u8>, depth: u32) -> PgR
     Ok(())
 }
 
-/// Grows `out` within the memory limit. Array elements and columns may share one large value in memory, but each is
-/// stored in full.
+/// Reserves `more_bytes` in `out`, and fails if that would exceed the memory limit. The output can be far larger than
+/// the input, because array elements and columns may share one large value in memory but are each stored in full.
 #[inline]
 pub(super) fn reserve_output(out: &mut Vec<u8>, more_bytes: usize) -> PgResult<()> {
     #[cold]

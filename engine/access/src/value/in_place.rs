@@ -32,8 +32,8 @@ static STORED_BYTES: [u8; 256] = {
     table
 };
 
-/// Assigns a datum, writing only the payload if the variant is unchanged. Otherwise a whole datum would be assembled on
-/// the stack and read back with a stall.
+/// Assigns a value to a datum, writing only the payload if the datum already has the right variant. A plain assignment
+/// would build a whole datum on the stack and then copy it, which stalls the CPU.
 macro_rules! overwrite {
     ($to:ident, $variant:ident, $value:expr) => {
         match ($value, $to) {
@@ -88,8 +88,8 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Like [`ValueReader::read`], but decodes directly into `to`. Moving a datum that was just written takes longer
-    /// than decoding an integer.
+    /// Like [`ValueReader::read`], but decodes directly into `to`. This avoids moving a newly built datum, which takes
+    /// longer than decoding an integer.
     #[inline(always)]
     pub fn read_into(&mut self, to: &mut Datum) -> PgResult<()> {
         let tag = self.byte()?;

@@ -12,7 +12,8 @@ use redoubt_functions::numeric::Numeric;
 
 use crate::value::corrupt_value_error;
 
-/// The values of the binary form's sign field, indexed by their code in the stored form.
+/// The values of the sign field in PostgreSQL's binary `numeric` format, indexed by the code that represents them in
+/// the stored format.
 const SIGNS: [u16; 5] = [0x0000, 0x4000, 0xC000, 0xD000, 0xF000];
 const LONG_SCALE: u8 = 31;
 const LONG_WEIGHT: i8 = i8::MIN;

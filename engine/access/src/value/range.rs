@@ -9,7 +9,8 @@ use redoubt_functions::{Bound, Datum, RangeValue, Span};
 const INFINITE: u8 = 0;
 const INCLUSIVE: u8 = 1;
 const EXCLUSIVE: u8 = 2;
-/// Marks that the name of the bounds' collator follows, as text, before the bounds. Added in format 7.
+/// A marker byte that is followed by the name of the bounds' collator, as text, and then by the bounds. Added in
+/// format 7.
 const COLLATOR: u8 = 3;
 
 pub(super) fn encode(value: &RangeValue, body: &mut Vec<u8>, depth: u32) -> PgResult<()> {

@@ -17,7 +17,7 @@ const NODE: RelNode = RelNode(30_000);
 /// The strategy number of `&&`.
 const OVERLAPS: i16 = 3;
 
-/// Two columns: a box, and a point that may be NULL.
+/// Returns the operator classes of the test index's two columns: a box, and a point that may be NULL.
 fn columns() -> Arc<GistColumns> {
     let class = |symbol| gist_class(symbol).unwrap();
     Arc::new([class("gist_box_consistent"), class("gist_point_consistent")])
@@ -55,7 +55,7 @@ fn tid(number: u64) -> Tid {
     Tid::new((number / 100) as u32, (number % 100) as u16 + 1)
 }
 
-/// A search for boxes that overlap a square whose sides no box touches.
+/// A search for the boxes that overlap a square. The square is placed so that no box merely touches one of its sides.
 #[derive(Clone, Copy)]
 struct Query {
     x: f64,

@@ -7,8 +7,8 @@ use crate::btree::{entries, index, tid, vacuum};
 use crate::common::TestRng;
 use redoubt_access::{BTreeScan, Direction, KeyRange, MAX_ENTRY_BYTES};
 
-/// Returns a random key. Many keys share their heads, are close to the length limit of ordinary keys, or need several
-/// chunks.
+/// Returns a random key. Many of the keys share a long prefix, are close to the length limit of ordinary keys, or are
+/// stored in several chunks.
 fn key(dice: &mut TestRng) -> Vec<u8> {
     let lengths = [1, MAX_ENTRY_BYTES - 11 + dice.next_below(14) as usize, 4000];
     let mut key = vec![b'a' + dice.next_below(3) as u8; lengths[dice.next_below(3) as usize]];

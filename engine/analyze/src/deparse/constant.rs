@@ -1,4 +1,4 @@
-//! Constants (ruleutils.c's `get_const_expr`).
+//! Deparsing of constants (ruleutils.c's `get_const_expr`).
 
 use super::Printer;
 use crate::query::{ColumnType, Expr};
@@ -9,11 +9,11 @@ use redoubt_functions::{Datum, io, types};
 /// When to print a `::type` label after a constant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TypeLabel {
-    /// Never, because an enclosing cast gives the type.
+    /// Never prints the type, because an enclosing cast gives it.
     Never,
-    /// Only if the literal alone would be parsed as another type.
+    /// Prints the type only if the literal alone would be parsed as another type.
     IfNeeded,
-    /// Always, because a bare number would be parsed as a column number.
+    /// Always prints the type, because a bare number would be parsed as a column number.
     Always,
 }
 

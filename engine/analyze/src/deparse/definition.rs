@@ -31,7 +31,7 @@ impl<'a> DeparseContext<'a> {
         AnalyzeContext { catalog: self.catalog, env: self.env, path, params: Params::fixed(Vec::new()) }
     }
 
-    /// A view's query (`pg_get_viewdef`).
+    /// Prints a view's query as SQL (`pg_get_viewdef`).
     ///
     /// # Errors
     /// Fails if a catalog lookup fails; `XX000` if the relation has no query.
@@ -44,7 +44,8 @@ impl<'a> DeparseContext<'a> {
         Ok(deparse_query(&query, Some(&names), self.reborrow())? + ";")
     }
 
-    /// A stored expression (`pg_get_expr`): a default, a condition, an index's expression, a partition's bound.
+    /// Prints a stored expression as SQL (`pg_get_expr`): a default, a condition, an index expression or a partition
+    /// bound.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
@@ -295,7 +296,7 @@ impl<'a> DeparseContext<'a> {
         self.key_expression(text, table)
     }
 
-    /// An expression as a key of an index or of a statistics object.
+    /// Prints an expression that is a key of an index or of a statistics object.
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.
@@ -351,7 +352,7 @@ pub(super) fn table_shape(table: &Relation) -> TableShape {
     }
 }
 
-/// Names of a table's columns.
+/// Formats the names of the table's columns with these attribute numbers as a comma-separated list.
 fn column_name_list(table: &Relation, numbers: Option<&[i16]>) -> String {
     let name = |number: &i16| {
         let attribute = usize::try_from(*number - 1).ok().and_then(|at| table.desc.attrs.get(at));
@@ -382,7 +383,7 @@ pub(super) fn looks_like_a_call(expr: &Expr) -> bool {
     }
 }
 
-/// `name=value` with the value quoted unless it is a plain identifier.
+/// Formats an option as `name=value`, with the value quoted unless it is a plain identifier.
 fn format_option(option: &str) -> String {
     let (name, value) = option.split_once('=').unwrap_or((option, ""));
     let quoted = quote_identifier(value);

@@ -1,4 +1,4 @@
-//! Expressions (ruleutils.c's `get_rule_expr`).
+//! Deparsing of expressions (ruleutils.c's `get_rule_expr`).
 
 use super::Printer;
 use super::constant::TypeLabel;
@@ -17,7 +17,7 @@ impl Printer<'_> {
         self.expanded_expr(expr, show_implicit || self.is_merged_cast(expr))
     }
 
-    /// Prints an expression in full, even if it is a merged column that could be printed by name.
+    /// Prints an expression in full, even if it is a column merged by JOIN ... USING that could be printed by name.
     pub(super) fn expanded_expr(&mut self, expr: &Expr, show_implicit: bool) -> PgResult<()> {
         match expr {
             Expr::Const { value, ty } => self.constant(value, *ty, TypeLabel::IfNeeded),
@@ -143,7 +143,8 @@ impl Printer<'_> {
         Ok(type_oid == types::RECORD || self.context.catalog.require_type_info(type_oid)?.typtype == 'c')
     }
 
-    /// Prints a column reference. Returns the name that an output column would get from it, or `None` for a whole row.
+    /// Prints a column reference. Returns the column name, which is the default name of an output column with this
+    /// value, or `None` for a whole-row reference.
     pub(super) fn variable(&mut self, var: &Var, top_level: bool) -> PgResult<Option<String>> {
         if let Some(column) = self.join_column(&Expr::Var(*var)) {
             self.print_join_column(&column);

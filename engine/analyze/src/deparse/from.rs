@@ -1,4 +1,4 @@
-//! FROM (ruleutils.c's `get_from_clause_item`).
+//! Deparsing of FROM clauses (ruleutils.c's `get_from_clause_item`).
 
 use super::query::output_names;
 use super::{INDENT, INDENT_JOIN, INDENT_LIST, Printer};

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) struct JoinNames {
     /// The columns of each aliased join that does not enclose the current position.
     aliased: Vec<AliasedJoin>,
-    /// The columns that an unqualified name can refer to. Empty if the query has no merged columns.
+    /// The columns that an unqualified name can refer to. Empty if the query has no columns merged by JOIN ... USING.
     unqualified: JoinColumns,
     /// The merged columns of each join with USING.
     merged: Vec<Vec<JoinValue>>,
@@ -36,7 +36,7 @@ struct AliasedJoin {
     columns: JoinColumns,
 }
 
-/// The join column name under which an expression is printed.
+/// A join's output column, whose name is printed in place of the expression that defines it.
 pub(super) struct JoinColumn {
     /// The join's alias.
     pub relation: Option<String>,
@@ -45,7 +45,7 @@ pub(super) struct JoinColumn {
     pub levels_up: usize,
 }
 
-/// The names of a query's entries and of their columns, by range-table index.
+/// The names of a query's range-table entries and of their columns, by range-table index.
 type EntryNames = [(Option<String>, Vec<Arc<str>>)];
 
 impl JoinNames {
@@ -60,7 +60,7 @@ impl JoinNames {
         names
     }
 
-    /// Adds the outermost joins with an alias in an item.
+    /// Finds the outermost joins in `item` that have an alias, and adds their columns.
     fn add_aliased(&mut self, item: &FromItem, query: &Query, entries: &EntryNames) {
         let FromItem::Join { left, right, rt, .. } = item else { return };
         match entries[*rt].0.clone() {
@@ -97,7 +97,8 @@ impl JoinNames {
         })
     }
 
-    /// The name of the merged column that an expression is, if no other column of this level has that name.
+    /// Returns the name of the join column that `expr` represents, if no other column of this query level has that
+    /// name.
     fn unique_name(&self, expr: &Expr, levels_up: usize) -> Option<&Arc<str>> {
         let (name, _) = self
             .unqualified
@@ -109,7 +110,7 @@ impl JoinNames {
 }
 
 impl Printer<'_> {
-    /// The join column under whose name an expression is printed, if any.
+    /// Returns the join column whose name should be printed in place of `expr`, if any.
     pub(super) fn join_column(&self, expr: &Expr) -> Option<JoinColumn> {
         let is_computed = matches!(expr, Expr::Coalesce { .. }) || implicit_cast_operand(expr).is_some();
         if !is_computed && !matches!(expr, Expr::Var(_)) {
@@ -126,8 +127,8 @@ impl Printer<'_> {
         })
     }
 
-    /// Whether an expression is the cast that gives a merged column its type. Nothing in the text would imply that
-    /// cast, so it must be printed.
+    /// Whether `expr` is the cast to the common type of a column merged by JOIN ... USING. Nothing in the SQL text
+    /// would imply that cast, so it must be printed.
     pub(super) fn is_merged_cast(&self, expr: &Expr) -> bool {
         implicit_cast_operand(expr).is_some()
             && self.scopes.iter().rev().enumerate().any(|(levels_up, scope)| {
@@ -140,7 +141,7 @@ impl Printer<'_> {
             })
     }
 
-    /// The operand of an implicit cast that can be left out of the text.
+    /// Returns the operand of `expr` if it is an implicit cast that need not be printed.
     pub(super) fn omittable_cast_operand<'e>(&self, expr: &'e Expr) -> Option<&'e Expr> {
         implicit_cast_operand(expr).filter(|_| !self.is_merged_cast(expr))
     }
@@ -179,7 +180,7 @@ impl Printer<'_> {
         self.ident(&column.name);
     }
 
-    /// Runs `print` for the inside of a join, where the join's alias does not hide its inputs.
+    /// Calls `print` with the join's inputs in scope, which the join's alias otherwise hides.
     pub(super) fn inside_join(
         &mut self,
         item: &FromItem,
@@ -218,7 +219,7 @@ impl Printer<'_> {
         result
     }
 
-    /// Runs `print` with the columns of `items` also visible to unqualified names.
+    /// Calls `print` with the columns of `items` added to those that unqualified names can refer to.
     pub(super) fn with_also_visible(
         &mut self,
         items: &[&FromItem],

@@ -16,15 +16,15 @@ use std::sync::Arc;
 pub(super) struct DeparseScope {
     /// For each range-table entry, its printed name (if any) and its column names.
     pub entries: Vec<(Option<String>, Vec<Arc<str>>)>,
-    /// WITH queries, which hide relations of the same name, and their columns.
+    /// The names and columns of the CTEs. A CTE hides a relation of the same name.
     pub ctes: Vec<(Arc<str>, Vec<Arc<str>>)>,
-    /// Windows, for OVER.
+    /// The query's window definitions, used to print OVER clauses.
     pub windows: Vec<WindowClause>,
-    /// Grouping keys, for GROUPING.
+    /// The query's grouping keys, used to print GROUPING calls.
     pub group_by: Vec<SortGroup>,
     /// The target list that windows and grouping keys refer to; empty if there are none.
     pub targets: Vec<TargetEntry>,
-    /// The names that joins give to columns.
+    /// The names of the output columns of the query's joins.
     pub joins: JoinNames,
     /// The subqueries of the range-table entries that have columns of type `record`.
     pub record_subqueries: Vec<(usize, Query)>,
@@ -144,7 +144,8 @@ impl Printer<'_> {
         self.out.push_str(&quote_identifier(name));
     }
 
-    /// A relation's name: qualified if the path does not find it, or a WITH query hides it.
+    /// Returns a relation's name as printed, and its bare name. The printed name is schema-qualified if the search path
+    /// does not find the relation or a CTE hides it.
     pub(super) fn relation_name(&self, relid: Oid) -> PgResult<(String, Arc<str>)> {
         let relation = self
             .context
@@ -173,8 +174,8 @@ impl Printer<'_> {
             .ok_or_else(|| PgError::internal(format!("cache lookup failed for function {oid}")))
     }
 
-    /// A function's name, qualified unless the path finds this one first among those of its name and
-    /// argument types.
+    /// Returns a function's name, schema-qualified if the search path would resolve its name and argument types to
+    /// another function or to none.
     pub(super) fn proc_name(&self, proc: &PgProc) -> PgResult<String> {
         let same_name = self.context.catalog.procs_for_path(&proc.proname, self.context.path)?;
         let first = self.context.path.iter().find_map(|schema| {
@@ -196,7 +197,8 @@ impl Printer<'_> {
     }
 }
 
-/// The column names of an entry. Duplicates get numeric suffixes if `*` has referred to one of them.
+/// Returns the column names of a range-table entry. Duplicate names get numeric suffixes if the query references one of
+/// those columns, which is possible through `*`.
 fn column_names(query: &Query, rt: usize) -> Vec<Arc<str>> {
     let names = &query.rtable[rt].column_names;
     let mut seen = HashSet::new();
@@ -270,7 +272,8 @@ impl DeparseContext<'_> {
         self.catalog.quote_in_schema((first != Some(schema)).then_some(schema), name)
     }
 
-    /// An operator's symbol, as `OPERATOR(schema.op)` unless the path finds this one first.
+    /// Returns an operator's symbol, written as `OPERATOR(schema.op)` unless the search path resolves the bare symbol
+    /// to this operator.
     pub(super) fn operator_name(&self, oid: Oid) -> PgResult<String> {
         let operator = self.catalog.operator_by_oid(oid)?;
         let operator =

@@ -1,4 +1,4 @@
-//! Where pretty printing may leave parentheses out (ruleutils.c's `isSimpleNode`).
+//! Decides where pretty printing may omit parentheses (ruleutils.c's `isSimpleNode`).
 
 use super::Printer;
 use crate::query::{CallForm, Expr};
@@ -6,17 +6,17 @@ use crate::query::{CallForm, Expr};
 /// The kind of parent node, which determines whether an operand needs parentheses.
 #[derive(PartialEq, Eq)]
 enum ParentKind {
-    /// An operator.
+    /// The parent is an operator expression.
     Operator,
-    /// AND, OR, NOT.
+    /// The parent is AND, OR or NOT.
     Boolean,
-    /// Commas, brackets or keywords separate the operands.
+    /// The parent separates its operands with commas, brackets or keywords.
     Delimited,
-    /// A cast, or a call in SQL's own syntax.
+    /// The parent is a cast, or a call in special SQL syntax such as EXTRACT.
     Cast,
-    /// A field selection.
+    /// The parent is a field selection.
     Field,
-    /// Anything else.
+    /// The parent is any other kind of node.
     Other,
 }
 
@@ -43,7 +43,7 @@ fn parent_kind(expr: &Expr) -> ParentKind {
     }
 }
 
-/// The symbol of a binary operator of one character.
+/// Returns the operator's symbol if `expr` is a binary operator with a one-character name.
 fn simple_operator(expr: &Expr) -> Option<char> {
     let Expr::Call(call) = expr else { return None };
     let CallForm::Operator { symbol, .. } = &call.form else { return None };

@@ -1,4 +1,4 @@
-//! SELECT (ruleutils.c's `get_select_query_def`).
+//! Deparsing of SELECT (ruleutils.c's `get_select_query_def`).
 
 use super::{INDENT, INDENT_LIST, Printer};
 use crate::group_by::GroupingItem;
@@ -8,7 +8,8 @@ use redoubt_version::Behavior;
 use std::sync::Arc;
 
 impl Printer<'_> {
-    /// Prints a query. `columns` renames its output columns. `names_matter` is whether they can be referenced by name.
+    /// Prints a query. `columns` overrides the names of its output columns. `names_matter` says whether the output
+    /// columns can be referenced by name.
     pub(super) fn query(
         &mut self,
         query: &Query,
@@ -239,8 +240,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Prints a key that is a merged column by number or as an expression, for when its name would resolve to something
-    /// else and cannot be qualified.
+    /// Prints a sort or grouping key as a column number or an expression. Used for a column merged by JOIN ... USING,
+    /// whose name cannot be qualified, when that name would resolve to something else.
     fn key_without_name(&mut self, query: &Query, key: &SortGroup) -> PgResult<()> {
         let target = &query.target_list[key.target];
         if target.junk {

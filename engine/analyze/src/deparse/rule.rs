@@ -16,7 +16,7 @@ use redoubt_functions::quote_literal;
 use std::sync::Arc;
 
 impl DeparseContext<'_> {
-    /// CREATE RULE, as `pg_get_ruledef` shows it.
+    /// Prints a rule as a CREATE RULE statement (`pg_get_ruledef`).
     ///
     /// # Errors
     /// Fails if a catalog lookup fails.

@@ -1,4 +1,4 @@
-//! Calls that were written in SQL's own syntax (ruleutils.c's `get_func_sql_syntax`).
+//! Deparsing of calls written in special SQL syntax, such as EXTRACT (ruleutils.c's `get_func_sql_syntax`).
 
 use super::Printer;
 use crate::query::{Call, Expr};

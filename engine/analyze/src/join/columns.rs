@@ -29,21 +29,23 @@ pub(crate) struct MergedColumn {
 /// The names and values of a FROM item's columns, in order.
 pub(crate) type JoinColumns = Vec<(Arc<str>, JoinValue)>;
 
-/// How strictly an expression must match a merged column.
+/// How strictly an expression must match the definition of a column merged by JOIN ... USING.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MatchStrictness {
     /// The expression must be exactly what the analyzer produces for the column's name.
     Exact,
-    /// The expression may lack a cast, and may read either side of an inner join, as trees of earlier releases do.
+    /// The expression may lack a cast, and may read either side of an inner join. Trees stored by earlier releases
+    /// contain such expressions.
     Loose,
 }
 
-/// Whether a side of USING has the merged column's type and modifier, and so needs no cast.
+/// Whether one side's USING column already has the merged column's type and modifier, and so needs no cast.
 pub(super) fn needs_no_cast(side: ColumnType, merged: ColumnType) -> bool {
     (side.type_oid, side.typmod) == (merged.type_oid, merged.typmod)
 }
 
-/// An inner join takes a merged column from its right side if only that side needs no cast.
+/// Whether an inner join takes a USING column from its right side. It does so if the left column needs a cast to the
+/// common type and the right one does not.
 pub(super) fn inner_join_takes_right(left: ColumnType, right: ColumnType, merged: ColumnType) -> bool {
     !needs_no_cast(left, merged) && needs_no_cast(right, merged)
 }
@@ -76,7 +78,7 @@ impl JoinValue {
         }
     }
 
-    /// Whether the value is this column, or merges it with others.
+    /// Whether this value is the given column, or a USING column that is merged from it.
     pub(crate) fn includes(&self, column: (usize, i16)) -> bool {
         match self {
             JoinValue::Column { rt, attno, .. } => (*rt, *attno) == column,
@@ -107,7 +109,8 @@ impl JoinValue {
 }
 
 impl MergedColumn {
-    /// The side that supplies the value. In a full join, the other side supplies it where this one is NULL.
+    /// The join side that supplies the merged column's value. In a full join, the other side supplies it where this one
+    /// is NULL.
     fn primary_side(&self) -> &JoinValue {
         match self.kind {
             JoinKind::Inner if inner_join_takes_right(self.left.ty(), self.right.ty(), self.ty) => {

@@ -13,22 +13,26 @@ use crate::analyzer::Analyzer;
 use redoubt_error::{ErrorClass, PgError, PgResult};
 use redoubt_version::Leniency;
 
-/// Which rules the analyzer applies to merged columns.
+/// The rules that the analyzer applies to columns merged by JOIN ... USING: PostgreSQL's, or those of releases up to
+/// 0.5.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum UsingRules {
     /// No statement is being analyzed.
     #[default]
     Idle,
-    /// PostgreSQL's rules apply, and the legacy rules would have made the same choices so far.
+    /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given the same
+    /// result so far.
     Current,
-    /// PostgreSQL's rules apply, and the legacy rules would have made a different choice.
+    /// PostgreSQL's rules for USING columns apply, and the rules of releases up to 0.5.0 would have given a different
+    /// result.
     CurrentDiverged,
     /// The legacy rules of releases up to 0.5.0 apply.
     Legacy,
 }
 
 impl Analyzer<'_> {
-    /// Analyzes a statement or a subquery. At the top level, a failure may be retried with the legacy rules.
+    /// Analyzes a statement or a subquery. If a top-level statement fails, it may be retried with the JOIN ... USING
+    /// rules of releases up to 0.5.0.
     #[inline(never)] // The frames of nested subqueries must not hold two results.
     pub(crate) fn with_legacy_using_fallback<T>(
         &mut self,
@@ -57,7 +61,8 @@ impl Analyzer<'_> {
         result
     }
 
-    /// Returns the choice of the active rules, and records whether the other rules would have chosen differently.
+    /// Returns `current` if PostgreSQL's JOIN ... USING rules are in effect, and `legacy` if those of earlier releases
+    /// are. Also records whether the two values differ.
     pub(crate) fn choose_by_using_rules<T: PartialEq>(&mut self, current: T, legacy: T) -> T {
         match self.using_rules {
             UsingRules::Legacy => return legacy,

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 const MAX_COLUMNS: usize = 1664;
 
-/// A JSON_TABLE under analysis.
+/// The state of a JSON_TABLE call while it is being analyzed.
 #[derive(Default)]
 struct JsonTableState {
     clauses: Vec<Clause<Expr>>,
@@ -105,8 +105,8 @@ impl Analyzer<'_> {
         )
     }
 
-    /// Analyzes a row path of JSON_TABLE. Its own columns come before those of its nested paths, regardless of the
-    /// written order.
+    /// Analyzes a row path of JSON_TABLE. The path's direct columns come before those of its nested paths, regardless
+    /// of the written order.
     fn json_rows(
         &mut self,
         raw: &ast::JsonPathQuery,

@@ -21,8 +21,8 @@ pub fn is_immutable_cast(from: Oid, to: Oid) -> bool {
     has_immutable_io(from, IoStep::Output) && has_immutable_io(to, IoStep::Input)
 }
 
-/// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, every
-/// release accepts some expressions for which [`has_varying_cast`] is true.
+/// Whether the expression is allowed in an index, a partition key or a generated column. Unlike PostgreSQL, Redoubt
+/// accepts some expressions with mutable casts through text; see [`has_mutable_text_cast`].
 pub fn is_valid_stored_expr(expr: &Expr) -> bool {
     is_immutable_with(expr, &|type_oid, half| !is_forbidden_step(type_oid, half))
 }
@@ -51,7 +51,7 @@ pub fn is_reproducible(expr: &Expr, env: &dyn Env) -> PgResult<bool> {
     Ok(is_valid_stored_expr(expr) && !has_varying_cast(expr, env)?)
 }
 
-/// Whether a stored expression depends on a text form that a setting or DDL can change.
+/// Whether a stored expression converts a value to or from text in a way that a setting or DDL can change.
 ///
 /// # Errors
 /// Fails if a catalog lookup fails.
@@ -83,8 +83,8 @@ fn io_steps(expr: &Expr, may_cast: fn(&Call) -> bool) -> Vec<(Oid, IoStep)> {
     halves
 }
 
-/// The text I/O steps that a call may perform, if it was accepted as immutable because of its body rather than its
-/// declaration.
+/// Returns the text input and output conversions that a call may perform internally. Used for a function that is not
+/// declared immutable, but was accepted in a stored expression because its body is immutable.
 fn io_steps_in_call(call: &Call) -> impl Iterator<Item = (Oid, IoStep)> {
     let args = call.args.iter().map(|arg| (arg.ty().type_oid, IoStep::Output));
     args.chain([(call.ty.type_oid, IoStep::Input)])
@@ -104,7 +104,8 @@ pub(super) fn has_immutable_io(type_oid: Oid, half: IoStep) -> bool {
     }
 }
 
-/// Like [`has_immutable_io`], but also handles domains and extension types.
+/// Whether a type's text input or output function is immutable. Unlike [`has_immutable_io`], this handles domains and
+/// extension types.
 fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult<bool> {
     match env.type_info(type_oid)? {
         Some(info) if info.typtype == 'd' => is_declared_immutable(info.basetype, half, env),
@@ -113,8 +114,8 @@ fn is_declared_immutable(type_oid: Oid, half: IoStep, env: &dyn Env) -> PgResult
     }
 }
 
-/// Whether this I/O step is mutable and forbidden in stored expressions. The list cannot grow, because existing dumps
-/// must still load.
+/// Whether a type's text input or output is mutable and forbidden in stored expressions. No types can be added to this
+/// list, because existing dumps must still load.
 fn is_forbidden_step(type_oid: Oid, half: IoStep) -> bool {
     match type_oid {
         DATE | TIMESTAMP | TIMESTAMPTZ | INTERVAL | MONEY | RECORD | REGCLASS | REGPROC | REGTYPE => true,

@@ -18,7 +18,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid, types};
 use redoubt_version::Behavior;
 
-/// The replacements for OLD and NEW in one statement.
+/// The expressions that replace a rule's references to OLD and NEW when it fires for one statement.
 pub(super) struct OldAndNew {
     /// Range-table index of the statement's target, which supplies OLD.
     target: usize,
@@ -27,15 +27,15 @@ pub(super) struct OldAndNew {
 }
 
 impl OldAndNew {
-    /// Rewrites a rule's condition in terms of the statement.
+    /// Returns a rule's condition with OLD and NEW replaced by expressions over the triggering statement's tables.
     pub(super) fn substitute_in_condition(&self, condition: &Expr) -> Expr {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, depth| self.replace(node, depth, 0));
         condition
     }
 
-    /// Replaces a reference to OLD or NEW. They are `above` levels above the walk's starting query, which holds the
-    /// statement's tables.
+    /// Replaces `node` if it is a reference to OLD or NEW. `above` is the number of query levels from the query being
+    /// walked, which holds the statement's tables, up to the level of OLD and NEW.
     fn replace(&self, node: &mut Expr, depth: usize, above: usize) -> bool {
         let Expr::Var(var) = node else { return true };
         if var.levels_up != depth + above {
@@ -184,8 +184,8 @@ pub(crate) fn insert_select_index(query: &Query) -> Option<usize> {
     }
 }
 
-/// Renumbers the statement's tables and CTEs to follow those of `host`. A DEFAULT that was left to a view's base table
-/// is NULL in the view's rules.
+/// Renumbers the statement's tables and CTEs so that they follow those of `host`. Also replaces any unresolved DEFAULT
+/// with NULL, because a view's rules do not see the defaults of its base table.
 fn offset_range_table(statement: &mut Query, host: &Query) {
     fn shift(item: &mut FromItem, by: usize) {
         match item {
@@ -269,8 +269,9 @@ fn mark_lateral(host: &mut Query) {
     }
 }
 
-/// Rewrites the statement's RETURNING list in terms of the action's, which has a value for each column of the rule's
-/// relation. `versions` are the statement's OLD and NEW entries, which are redirected to the action's target.
+/// Rewrites the statement's RETURNING list using the rule action's RETURNING list, which has a value for each column of
+/// the rule's relation. `versions` are the statement's OLD and NEW entries, which are redirected to the action's
+/// target.
 fn rewrite_returning(
     mut returning: Vec<TargetEntry>,
     versions: Vec<(usize, RangeTblEntry)>,

@@ -86,7 +86,8 @@ pub(crate) trait Node: Sized {
     }
 }
 
-/// Serialization of the plain fields of a [`Node`] that needs extra processing on read or write.
+/// Reads and writes the fields of a [`Node`] as they are stored. Implemented for nodes that need extra processing when
+/// they are read or written.
 pub(super) trait Fields: Sized {
     fn write(&self, writer: &mut Writer<'_>) -> PgResult<()>;
 

@@ -15,8 +15,8 @@ const PREFIX: &str = "({QUERY :targetList ";
 const TREE_LABEL: &str = " :tree ";
 const SUFFIX: &str = "})";
 
-/// Wraps a stored tree in the envelope, unless it is already wrapped. `targets` is a view's target list, and empty for
-/// other rules.
+/// Wraps a stored tree in the PostgreSQL-style node text used in `pg_rewrite.ev_action`, unless it is already wrapped.
+/// `targets` is a view's target list, and empty for other rules.
 pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
     let Some(tree) = strip_braces(stored) else { return stored.into() };
     let entries =
@@ -36,7 +36,8 @@ pub fn wrap_in_envelope(stored: &str, targets: &[TargetEntry]) -> Arc<str> {
     (out + SUFFIX).into()
 }
 
-/// Extracts the version, kind and value from a stored text, with or without an envelope.
+/// Extracts the serialized tree (version, kind and value) from a stored text, removing the `pg_rewrite.ev_action`
+/// wrapper if there is one.
 pub(super) fn extract_tree(stored: &str) -> Option<&str> {
     strip_braces(stored)
         .or_else(|| stored.strip_prefix(PREFIX)?.split_once(TREE_LABEL)?.1.strip_suffix(SUFFIX))

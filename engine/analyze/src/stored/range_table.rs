@@ -1,8 +1,8 @@
 //! Stored queries and their range tables. When a query is read, relations get their current columns and names, and
 //! views their current queries.
 //!
-//! A name equal to the relation's or column's own is stored empty, so that it follows a rename. An alias is preserved.
-//! So is a name used in USING, which the deparser then prints as a column alias, as PostgreSQL does.
+//! A name that equals the relation's or column's catalog name is stored empty, so that it follows a rename. An alias is
+//! preserved. So is a name used in USING, which the deparser then prints as a column alias, as PostgreSQL does.
 
 use super::codec::{Fields, Node, Reader, Writer};
 use crate::analyzer::Analyzer;
@@ -32,7 +32,8 @@ pub(super) struct StoredEntry {
     pub also_updated: Vec<i16>,
     pub sample: Option<Box<TableSample>>,
     pub only: bool,
-    /// Used for CTE references only. A relation's alias is stored whenever it was written.
+    /// Whether a CTE reference was given an alias that equals the CTE's name. Not needed for relations, whose alias is
+    /// stored whenever it was written.
     pub repeats_name: bool,
     pub repeats_columns: bool,
 }
@@ -107,7 +108,7 @@ impl Node for Cte {
         Fields::write(self, writer)
     }
 
-    /// Reads a CTE and records its nesting depth, which counts again at every reference.
+    /// Reads a CTE and records its query nesting depth, which is added to the current depth at every reference to it.
     fn read(reader: &mut Reader<'_, '_>) -> PgResult<Self> {
         let (before, index) = (reader.analyzer.depth, reader.analyzer.level().cte_depths.len());
         reader.analyzer.depth.deepest = before.current;
@@ -124,7 +125,7 @@ impl Node for Cte {
 struct Joins<'a> {
     /// Each join with its range-table index and number of merged columns, innermost first.
     items: Vec<(&'a FromItem, usize, usize)>,
-    /// The names of all merged columns.
+    /// The names of all columns that the joins merge with USING.
     using: Vec<Arc<str>>,
 }
 
@@ -307,7 +308,7 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Adds an entry to the current level.
+    /// Rebuilds a range-table entry from its stored form, and adds it to the current query level.
     fn restore_entry(
         &mut self,
         stored: StoredEntry,
@@ -369,8 +370,8 @@ impl Analyzer<'_> {
         Ok(())
     }
 
-    /// Gives functions that return composite types their current columns. For each function that gained columns,
-    /// returns the column they follow and their number.
+    /// Updates the columns of functions in FROM to the current fields of their composite result types. For each
+    /// function that gained columns, returns the attribute number after which they were inserted, and their count.
     fn restore_function_columns(
         &self,
         entry: &mut RangeTblEntry,
@@ -409,8 +410,8 @@ fn result_desc(function: &RangeFunction, catalog: CatalogView<'_>) -> PgResult<O
     is_named.then(|| catalog.composite_desc(base)).transpose()
 }
 
-/// Gives joins the current columns of their sides. In an aliased join, existing columns keep their names and all names
-/// are made unique.
+/// Updates the columns of joins to match the current columns of their inputs. In an aliased join, existing columns keep
+/// their names and all names are made unique.
 fn restore_joins(query: &mut Query, origins: &[(usize, Vec<SourceColumn>)]) {
     let from = std::mem::take(&mut query.jointree);
     let joins = Joins::collect(&from);
@@ -461,8 +462,8 @@ fn make_locking_clause(alias: &Arc<str>, strength: LockStrength, wait: LockWait)
     }
 }
 
-/// Keeps new function fields out of whole-row references to ROWS FROM or WITH ORDINALITY, whose rows have no named
-/// type.
+/// Rewrites whole-row references to a ROWS FROM or WITH ORDINALITY item, so that they omit the fields that its
+/// functions gained after the query was stored. Such rows have no named type.
 fn preserve_whole_row_fields(query: &mut Query, rt: usize, grown: &[(i16, i16)]) {
     let entry = &query.rtable[rt];
     let is_new = |attno: i16| grown.iter().any(|(last, added)| (last + 1..=last + added).contains(&attno));

@@ -16,7 +16,8 @@ impl Call {
         (0..self.args.len()).filter(|at| written.iter().all(|(index, _)| index != at)).collect()
     }
 
-    /// Replaces default arguments with typed NULLs. Their values belong to the function, which may be replaced.
+    /// Replaces the arguments that were supplied by defaults with typed NULLs. The default values are part of the
+    /// function's definition, which may be replaced later.
     pub(crate) fn clear_defaults(&mut self) {
         for at in self.defaulted_args() {
             self.args[at] = Expr::Const { value: Datum::Null, ty: self.args[at].ty() };

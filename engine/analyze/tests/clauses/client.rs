@@ -3,8 +3,8 @@
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 
-/// The fields of an error that the analyzer is responsible for. The position counts characters
-/// from 1; 0 is none.
+/// The fields of a server error that the analyzer determines. The position is a 1-based character offset, or 0 if there
+/// is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerError {
     pub code: String,
@@ -21,14 +21,14 @@ pub struct Description {
     pub columns: Vec<(String, u32, i32)>,
 }
 
-/// One connection.
+/// A connection to a PostgreSQL server.
 pub struct Client {
     write: TcpStream,
     read: BufReader<TcpStream>,
 }
 
 impl Client {
-    /// Connects to `host:port` as user `postgres`, trusted.
+    /// Connects to `host:port` as user `postgres`, with trust authentication.
     pub fn connect(address: &str, database: &str) -> Self {
         let write = TcpStream::connect(address).expect("the reference server answers");
         let read = BufReader::new(write.try_clone().expect("a socket can be cloned"));

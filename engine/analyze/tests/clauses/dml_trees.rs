@@ -1,4 +1,4 @@
-//! The shape of whole trees that change data or lock rows.
+//! Snapshot tests of the query trees of statements that change data or lock rows.
 
 use crate::{analyze, print, schema};
 use expect_test::{Expect, expect};

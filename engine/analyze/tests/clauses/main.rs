@@ -29,7 +29,7 @@ pub fn analyze(catalog: &MemoryCatalog, sql: &str) -> PgResult<(Query, Params)> 
     analyze_in(catalog, sql, &[schema::PG_CATALOG, schema::PUBLIC])
 }
 
-/// As [`analyze`], with a search path.
+/// Parses and analyzes one statement with the given search path.
 pub fn analyze_in(catalog: &MemoryCatalog, sql: &str, path: &[Oid]) -> PgResult<(Query, Params)> {
     let env = CatalogEnv { catalog, path, plain: PlainEnv::new(Settings::default(), 0) };
     let statements = redoubt_sql::parse(sql)?;

@@ -3,7 +3,7 @@
 use redoubt_analyze::query::*;
 use std::fmt::Write;
 
-/// A query, one clause per line.
+/// Formats a query tree with one clause per line.
 pub fn query(query: &Query) -> String {
     let mut out = String::new();
     write_query(&mut out, query, 0);

@@ -132,7 +132,8 @@ fn analyze_in_table(catalog: &MemoryCatalog, sql: &str, shape: &TableShape, path
         .unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
-/// Columns are printed without a qualifier. Each input line is `table: expression`.
+/// Checks that expressions are deparsed as PostgreSQL prints them, with unqualified columns. Each input line is `table:
+/// expression`.
 #[test]
 fn expressions_are_printed_as_postgresql_prints_them() {
     let catalog = schema::catalog();

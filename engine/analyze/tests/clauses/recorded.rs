@@ -47,7 +47,7 @@ fn results_match_postgresql() {
     assert!(differences.is_empty(), "{differences}");
 }
 
-/// Statements, one per line, with the indented lines that follow.
+/// Parses a case file into pairs of a one-line statement and the indented result lines that follow it.
 fn parse_cases(text: &str) -> Vec<(String, String)> {
     let mut cases: Vec<(String, String)> = Vec::new();
     for line in text.lines() {

@@ -72,7 +72,8 @@ pub fn catalog() -> MemoryCatalog {
     catalog
 }
 
-/// `name type`, with `!` for NOT NULL and then the identity letter, or `=s` for generated.
+/// Parses a column specification of the form `name type`. A suffix `!` means NOT NULL and may be followed by an
+/// `attidentity` code. A suffix `=s` means a stored generated column.
 fn column(ddl: &Ddl<'_>, spec: &str) -> NewColumn {
     let (name, rest) = spec.split_once(' ').unwrap();
     let (type_name, marks) = rest.find(['!', '=']).map_or((rest, ""), |at| rest.split_at(at));

@@ -173,7 +173,7 @@ impl Session {
 enum Comparison {
     Same,
     Unimplemented(String),
-    /// The server's result and the analyzer's.
+    /// The results differ. Holds the server's result, then the analyzer's.
     Different(String, String),
 }
 

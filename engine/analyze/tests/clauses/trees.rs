@@ -1,4 +1,4 @@
-//! The shape of whole trees.
+//! Snapshot tests of whole query trees.
 
 use crate::{analyze, print, schema};
 use expect_test::{Expect, expect};

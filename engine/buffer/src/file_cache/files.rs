@@ -28,8 +28,8 @@ const LENGTH_BYTES: usize = size_of::<u16>();
 
 type ReadFn = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
-/// A slot's location, which is the same in both files. The three low bits hold the number of slots in the block plus
-/// the slot's index in the block. The other bits hold the block number.
+/// The location of a page in the file cache, which is the same in the page file and the patch file. The three low bits
+/// hold the number of slots in the block plus the slot's index in the block. The other bits hold the block number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheSlot(NonZeroU64);
 
@@ -38,7 +38,7 @@ impl CacheSlot {
         Self::from_bits(block << 3 | u64::from(per_block + in_block)).expect("a block has a slot")
     }
 
-    /// The reverse of [`CacheSlot::to_bits`].
+    /// Decodes a slot from the result of [`CacheSlot::to_bits`].
     pub fn from_bits(bits: u64) -> Option<Self> {
         NonZeroU64::new(bits).filter(|_| bits & 7 != 0).map(Self)
     }
@@ -62,7 +62,7 @@ impl CacheSlot {
     }
 }
 
-/// A sealed page with its compressed form, ready to be written to a slot.
+/// A checksummed page with its compressed form, ready to be written to a slot.
 pub(super) struct PackedPage<'a> {
     page: &'a Page,
     codec: Codec,
@@ -84,7 +84,7 @@ impl<'a> PackedPage<'a> {
     }
 }
 
-/// A file with one view per slot size, each paired with the capacity of its slots in bytes.
+/// A file of the file cache. It has one view for each slot size, paired with the capacity of those slots in bytes.
 struct SlotFile(Vec<(ScratchFile, usize)>);
 
 impl SlotFile {
@@ -133,7 +133,8 @@ impl SlotFile {
     }
 }
 
-/// The files of a file cache. A page and its patch have the same slot.
+/// The two files of a file cache: one of pages, and one of patches that turn them into later versions. A page and its
+/// patch have the same slot.
 pub struct CacheFiles {
     pages: SlotFile,
     patches: SlotFile,
@@ -143,7 +144,7 @@ pub struct CacheFiles {
 }
 
 impl CacheFiles {
-    /// The size of a block in each file, without a cipher's trailer.
+    /// The size of a block in the page file and in the patch file, without a cipher's trailer.
     pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BYTES];
 
     /// Wraps the page file and the patch file.
@@ -159,7 +160,8 @@ impl CacheFiles {
         })
     }
 
-    /// Reads and unseals exactly the given page version. Also returns whether its patch had to be applied.
+    /// Reads exactly the given page version, and verifies its checksum. Also returns whether a patch had to be applied
+    /// to an older version.
     pub(super) fn read(&self, CachedPage { slot, id, lsn }: CachedPage) -> Option<(Page, bool)> {
         let stored = self.read_stored(slot, id, read_blocking)?;
         let is_patched = stored.lsn() != lsn;
@@ -181,8 +183,8 @@ impl CacheFiles {
         }
     }
 
-    /// Writes a sealed page as a patch. Returns `None` if the patch does not fit, or if the older version would have to
-    /// be read from disk.
+    /// Writes a checksummed page as a patch against the older version in `slot`. Returns `None` if the patch does not
+    /// fit, or if the older version would have to be read from disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
         let stored = self.read_stored(slot, page.page_id(), read_cached)?;
         self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))

@@ -11,7 +11,7 @@ use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
 
 #[derive(Default)]
 pub(super) struct Index {
-    /// The shard owns every `stride`th block of the file, starting at `first_block`.
+    /// The first block of the file that this shard owns. From there on it owns every `stride`th block.
     first_block: usize,
     stride: usize,
     capacity_blocks: usize,
@@ -148,8 +148,8 @@ impl Index {
         }
     }
 
-    /// Whether any free block may still use disk space. `free` is a stack, so only its top, the block freed last, needs
-    /// checking.
+    /// Whether any free block may still use disk space. The free list is a stack, so only its top, the block freed
+    /// last, needs checking.
     pub(super) fn has_newly_freed_blocks(&self) -> bool {
         self.free.last().is_some_and(|at| self.blocks[*at].needs_hole_punch)
     }
@@ -177,8 +177,8 @@ impl Index {
         }
     }
 
-    /// Allocates a block: a free one, else a new one, else one evicted by the clock algorithm because it was not read
-    /// since the hand last passed it.
+    /// Allocates a block. It takes a free one, else a new one, else it evicts one that was not read since the clock
+    /// hand last passed it.
     fn take_free_block(&mut self) -> Option<usize> {
         if self.free.is_empty() && self.blocks.len() < self.capacity_blocks {
             self.hand = self.blocks.len();

@@ -29,8 +29,8 @@ impl Mtr<'_> {
 }
 
 impl BufferPool {
-    /// Writes a full image of each of these pages that is still inherited. Returns the highest LSN among the pages
-    /// afterwards.
+    /// Copies pages that a clone still reads from its source volume into the clone's storage, by logging a full image
+    /// of each. Returns the highest LSN among the pages afterwards.
     ///
     /// # Errors
     /// Fails if the volume cannot be read or written.

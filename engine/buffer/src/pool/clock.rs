@@ -69,8 +69,8 @@ impl PageTable {
         None
     }
 
-    /// Returns the slot of the scan ring's oldest page, if the ring has more than `ring_capacity` pages and that page
-    /// is evictable and has not been used again.
+    /// Returns the slot of the oldest page in the ring that large scans reuse. Returns `None` unless the ring has more
+    /// than `ring_capacity` pages, and that page is evictable and has not been used again.
     pub(super) fn find_scan_victim(&mut self, vdl: Lsn, ring_capacity: usize) -> Option<usize> {
         if self.scan_ring.len() <= ring_capacity {
             return None;
@@ -104,8 +104,8 @@ impl Slot {
         }
     }
 
-    /// Updates the usage count if the page's shared copy was read, since such reads bypass the slot. Only frequently
-    /// read pages have a copy.
+    /// Updates the usage count if the page was read through its unlatched copy, since such reads bypass the slot. Only
+    /// frequently read pages have such a copy.
     pub(super) fn count_use_of_copy(&self) {
         if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_used_flag()) {
             self.is_used.store(true, Ordering::Relaxed);
@@ -113,8 +113,8 @@ impl Slot {
         }
     }
 
-    /// Whether the page can be evicted: only the table (which the caller has locked) references the frame, and storage
-    /// can reconstruct the page.
+    /// Whether the page can be evicted: it is not pinned, and its changes are durable, so storage can reconstruct it.
+    /// The caller must have locked the page table.
     pub(super) fn is_evictable(&self, vdl: Lsn) -> bool {
         Arc::strong_count(&self.frame) == 1 && self.frame.try_read().is_some_and(|page| page.lsn() <= vdl)
     }

@@ -15,10 +15,10 @@ use redoubt_page::{Page, PageId};
 use super::{BufferPool, HITS, hash_page_id};
 use crate::{BlockNo, Count, Relation, Space};
 
-/// A page is copied after this many reads without a change. For a page that changes more often, the copy would cost
-/// more than it saves.
+/// The number of reads without a change after which a page gets an immutable copy for unlatched reads. For a page that
+/// changes more often, the copy would cost more than it saves.
 const READS_BEFORE_COPY: u8 = 32;
-/// The number of entries in a thread's table of copies. The table is direct-mapped.
+/// The number of entries in a thread's direct-mapped table of page copies for unlatched reads.
 const COPY_TABLE_SIZE: usize = 1024;
 
 thread_local! {
@@ -43,7 +43,8 @@ struct PageCopy {
     is_used: AtomicBool,
 }
 
-/// A frame's shared copy, if it has one. Dropping this invalidates the copy.
+/// The immutable copy of a frame's page that threads read without a latch, if there is one. Dropping this invalidates
+/// the copy.
 #[derive(Default)]
 pub(crate) struct CopySlot {
     copy: OnceLock<Arc<PageCopy>>,
@@ -56,7 +57,8 @@ impl CopySlot {
         self.copy.get().is_some_and(|copy| copy.is_used.swap(false, Ordering::Relaxed))
     }
 
-    /// Counts a read of the latched `page`, and returns its copy once it has been read often enough to have one.
+    /// Counts a read of the latched `page`. Returns its copy for unlatched reads, once it has been read often enough to
+    /// have one.
     fn after_read(&self, key: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
         let reads = self.reads.load(Ordering::Relaxed);
         if reads < READS_BEFORE_COPY {

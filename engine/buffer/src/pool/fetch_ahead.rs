@@ -21,9 +21,9 @@ const BATCH_PAGES: usize = 64;
 /// be spawned.
 pub(super) type CompletionThread = OnceLock<Option<Sender<Arc<InFlightFetch>>>>;
 
-/// A batch of pages that have `loading` entries and have been requested from storage.
+/// A batch of pages that are registered as being fetched, and have been requested from storage.
 pub(super) struct Batch {
-    /// The pages, each with whether replay buffers its records during the fetch.
+    /// The pages' IDs, each with whether a reader's log replay buffers the page's records during the fetch.
     ids: Vec<(PageId, bool)>,
     point: ReadPoint,
     access: Access,
@@ -89,7 +89,7 @@ impl BufferPool {
         missing.chunks(BATCH_PAGES).filter_map(start).collect()
     }
 
-    /// Creates the `loading` entry of a page that is neither in the pool nor being fetched. Returns whether it did.
+    /// Registers a fetch of a page, unless the page is in the pool or already being fetched. Returns whether it did.
     fn try_mark_loading(&self, id: PageId, loading: &Arc<InFlightFetch>) -> bool {
         let mut table = self.shard(id).table.write();
         let is_new = !table.slot_by_page.contains_key(&id) && !table.loading.contains_key(&id);
@@ -97,7 +97,8 @@ impl BufferPool {
         is_new
     }
 
-    /// Waits for a batch and installs its pages. Returns false if another thread is responsible for that.
+    /// Waits for a batch of prefetched pages and adds them to the pool. Returns false if another thread is responsible
+    /// for that.
     fn finish(&self, loading: &InFlightFetch) -> bool {
         let Some(Batch { ids, point, access, pages }) = loading.batch.lock().take() else { return false };
         let _ending = loading.completion_guard();

@@ -64,8 +64,8 @@ impl BufferPool {
         (vdl, self.file_cached_pages().into_iter().filter_map(current).collect())
     }
 
-    /// Returns the runs of free blocks that have grown since the last call. Punching a hole in a block that is in use
-    /// again only costs a cache miss.
+    /// Returns the file cache's runs of free blocks that have grown since the last call, so that holes can be punched
+    /// there. Punching a hole in a block that is in use again only costs a cache miss.
     pub fn take_free_file_blocks(&self) -> Vec<Range<u64>> {
         self.inner.file_cache.get().map(FileCache::take_freed_ranges).unwrap_or_default()
     }

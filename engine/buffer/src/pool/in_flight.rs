@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
 pub(super) struct InFlightFetch {
-    /// For a prefetch, its batch, until some thread takes it to complete it.
+    /// The batch of pages, if this is a prefetch. The thread that completes the prefetch takes it.
     pub(super) batch: Mutex<Option<fetch_ahead::Batch>>,
     /// The wait event that waiting sessions report.
     pub(super) event: WaitEvent,
@@ -43,7 +43,7 @@ impl Drop for FetchCompletionGuard<'_> {
     }
 }
 
-/// A guard that removes the page's `loading` entry, whether the fetch succeeds or fails.
+/// A guard that removes a page from the fetches in flight, whether its fetch succeeds or fails.
 pub(super) struct LoadingEntryGuard<'a> {
     pub(super) pool: &'a BufferPool,
     pub(super) id: PageId,

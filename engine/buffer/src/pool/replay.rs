@@ -14,7 +14,8 @@ use crate::latch::{PinnedPage, WriteLatch};
 #[derive(Default)]
 pub(super) struct Replay {
     is_on: AtomicBool,
-    /// Held while records are applied and while a page is installed; README, rule 7.
+    /// The replay state machine. It is locked while records are applied and while a page is added to the pool (README,
+    /// rule 7).
     pub(super) core: Mutex<ReaderCore>,
     /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
     applied: AtomicU64,

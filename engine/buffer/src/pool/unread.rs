@@ -8,9 +8,9 @@ use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
 impl BufferPool {
-    /// Pins a page without fetching it: a page that is not in the pool is installed as absent. The caller must then
-    /// discard or replace it, which cannot fail because its mini-transaction has already begun. May block, so the
-    /// caller must not hold a latch yet.
+    /// Pins a page without fetching it. If it is not in the pool, an empty page is added in its place. The caller must
+    /// then discard or replace the contents, which cannot fail because its mini-transaction has already begun. May
+    /// block, so the caller must not hold a latch yet.
     pub(crate) fn pin_without_fetch(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
         loop {
             let table = self.shard(id).table.write();
@@ -25,7 +25,7 @@ impl BufferPool {
         }
     }
 
-    /// Evicts those of the pages that are blank and evictable.
+    /// Evicts those of the given pages whose contents were discarded, if they are evictable.
     pub(crate) fn evict_blank(&self, ids: &[PageId]) {
         let vdl = self.vdl();
         for id in ids {

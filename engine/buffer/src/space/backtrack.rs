@@ -7,7 +7,8 @@ use redoubt_page::{Lsn, Page, apply_op};
 use crate::fields::u64_at;
 use crate::space::control::{BACKTRACK_START_OFFSET, NEW_BRANCH_OFFSET, TOUCHED_PAGES_OFFSET, patch_u64};
 
-/// If this control page shows a backtrack in progress, returns the last LSN at which the volume was consistent.
+/// If this control page shows that the volume is being rewound in place (a backtrack), returns the last LSN at which
+/// the volume was consistent.
 ///
 /// # Errors
 /// Fails if the page is not a control page.
@@ -18,9 +19,11 @@ pub fn backtrack_start_lsn(control: &Page) -> PgResult<Option<Lsn>> {
     Ok(Some(Lsn::new(u64_at(control.special(), BACKTRACK_START_OFFSET))).filter(|lsn| *lsn > Lsn::ZERO))
 }
 
-/// Records in an image of the control page whether a backtrack is in progress, and that any page below `touched_pages`
-/// may have log records even though its extent counts as unused again. Also sets the new-branch flag, so that the
-/// history branches with the same record.
+/// Records the state of a backtrack (an in-place rewind of the volume) in an image of the control page.
+///
+/// It stores whether the backtrack is in progress, and that any page below `touched_pages` may have been written even
+/// though its extent counts as unused again. It also sets the new-branch flag, so that the new timeline starts with the
+/// same record.
 ///
 /// # Panics
 /// If the page is not a control page.
@@ -34,7 +37,7 @@ pub fn record_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: 
     }
 }
 
-/// Fails if a backtrack was interrupted, leaving the volume with pages from two points in time.
+/// Fails if an in-place rewind of the volume (a backtrack) was interrupted, leaving pages from two points in time.
 pub(super) fn check_no_interrupted_backtrack(control: &Page) -> PgResult<()> {
     let Some(origin) = backtrack_start_lsn(control)? else { return Ok(()) };
     let message = format!(

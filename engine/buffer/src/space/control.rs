@@ -28,10 +28,11 @@ pub(super) const FIRST_UNUSED_EXTENT_OFFSET: usize = 56;
 pub(super) const FREE_HEAD_OFFSET: usize = 64;
 const REGISTERS_OFFSET: usize = 72;
 const REGISTERS: usize = 8;
-/// The count of exclusive commits uses the space of register 1.
+/// The offset of the count of commits for which reader instances must take locks. It uses the space of register 1.
 const EXCLUSIVE_COMMITS_OFFSET: usize = REGISTERS_OFFSET + 8;
 pub(super) const NEW_BRANCH_OFFSET: usize = REGISTERS_OFFSET + ControlRegister::NewBranch as usize * 8;
-/// The two backtrack fields use the space of registers 6 and 7.
+/// The offset of the LSN at which an unfinished in-place rewind (a backtrack) started. It and the next field use the
+/// space of registers 6 and 7.
 pub(super) const BACKTRACK_START_OFFSET: usize = REGISTERS_OFFSET + 6 * 8;
 pub(super) const TOUCHED_PAGES_OFFSET: usize = REGISTERS_OFFSET + 7 * 8;
 const SPECIAL_BYTES: usize = REGISTERS_OFFSET + REGISTERS * 8;
@@ -52,8 +53,8 @@ pub enum ReservedLimit {
 pub enum ControlRegister {
     /// The version of the bootstrap data that the catalog was created from, or 0 while bootstrap is incomplete.
     CatalogVersion = 0,
-    /// 1 from the time the history branches until a writer has marked the replication slots and subscriptions as
-    /// branched.
+    /// A flag that is 1 after a new timeline has begun, until a writer has marked the replication slots as branched and
+    /// suspended the subscriptions.
     NewBranch = 2,
     /// A checksum of the bootstrap data that the catalogs were last compared with, or 0 if they never were.
     BootstrapChecksum = 3,
@@ -68,7 +69,7 @@ pub(super) struct Control {
     page: PinnedPage,
     system_identifier: u64,
     values: Mutex<ControlValues>,
-    /// The last time mark that this instance appended.
+    /// The time in the last timestamp record that this instance logged.
     time_mark_us: AtomicI64,
 }
 
@@ -215,8 +216,8 @@ pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
         .max(u64_at(control.special(), TOUCHED_PAGES_OFFSET))
 }
 
-/// Returns the time in a record written by [`super::Space::mark_time`], or `None` for other records. A full image of
-/// the control page does not count, because its time mark is an old one.
+/// Returns the time in a record written by [`super::Space::log_time_mark`], or `None` for other records. A full image
+/// of the control page does not count, because the time in it is an old one.
 pub fn time_mark_us(record: &RecordRef<'_>) -> Option<i64> {
     match record.ops().next().filter(|_| record.page_id() == CONTROL_PAGE)? {
         Op::PatchBytes { target: PatchTarget::Special, offset, bytes }

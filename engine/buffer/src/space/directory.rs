@@ -50,13 +50,14 @@ impl Entry {
         self.creator
     }
 
-    /// Returns this entry's items in [`Directory::unsettled`].
+    /// Returns the transactions that created or dropped this fork and whose outcome is not applied yet, each paired
+    /// with `key`.
     fn unsettled(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
         [self.creator, self.dropper].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
     }
 }
 
-/// The directory in memory.
+/// The relation directory, cached in memory. It maps each relation fork to its root page.
 #[derive(Default)]
 pub(super) struct Directory {
     entries: FxHashMap<RelKey, Entry>,
@@ -64,13 +65,14 @@ pub(super) struct Directory {
     roots: FxHashMap<PageId, RelKey>,
     /// The directory's pages, in chain order.
     pages: Vec<DirectoryPage>,
-    /// Positions in `pages`.
+    /// The index of each directory page in `pages`.
     positions: FxHashMap<PageId, usize>,
-    /// The positions of the pages that may have free space for an entry.
+    /// The indexes of the directory pages that may have free space for an entry.
     with_free_space: BTreeSet<usize>,
-    /// The nonzero creating and dropping transactions of all entries, each paired with its entry's key.
+    /// The transactions that created or dropped a fork and whose outcome is not applied yet, each paired with the
+    /// fork's key.
     unsettled: BTreeSet<(u64, RelKey)>,
-    /// The relations whose main forks were removed since the last call of [`Directory::take_removed`].
+    /// The relations whose main forks were removed since the last call of [`Directory::take_removed_relations`].
     removed: Vec<RelNode>,
 }
 
@@ -106,7 +108,8 @@ impl PageContent {
         Ok(Self { id, entries, has_free_space: page.fits(ENTRY_BYTES), next })
     }
 
-    /// Reads the chain from `next` to its end. `is_usable` identifies the pages before `next`, to detect a cycle.
+    /// Reads the chain of directory pages from `next` to its end. `is_known` identifies the pages before `next`, to
+    /// detect a cycle.
     fn read_chain(
         pool: &BufferPool,
         mut next: Option<PageId>,

@@ -22,7 +22,8 @@ use crate::pool::Access;
 /// The number of pages that one mini-transaction discards, not counting the page that records the progress.
 const MTR_PAGES: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const MTR_BYTES: usize = 256;
-/// The number of mini-transactions between waits for durability. Their pages stay in the pool until they are durable.
+/// The number of mini-transactions that discard pages between two waits for durability. Their pages stay in the pool
+/// until they are durable.
 const MTRS_PER_WAIT: usize = 32;
 
 impl Space {

@@ -19,8 +19,8 @@ use crate::space::{BlockNo, EXTENT_PAGES, Space, corrupt_page_error};
 /// Extent numbers that one page of the free list holds.
 pub(super) const FREE_PAGE_EXTENTS: u16 = FANOUT as u16;
 
-/// A flag in a free list entry, set if the extent's pages have been discarded. In a list page's next pointer, it refers
-/// to the other pages of that list page's own extent.
+/// A flag in a free list entry, set if the extent's pages have been discarded. The same flag in a list page's next
+/// pointer refers to the rest of the extent that contains the list page.
 pub(super) const DISCARDED: u64 = FRESH;
 
 /// The control page's state of free extents, cached in memory under the allocator's lock.
@@ -29,8 +29,8 @@ pub(super) struct Allocator {
     pub(super) first_unused_extent: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_head: u64,
-    /// The first page of the part of the free list that has not been searched for extents to discard since startup, or
-    /// 0 if all has been searched.
+    /// The first free list page that has not been searched for extents to discard since startup, or 0 if the whole list
+    /// has been searched.
     pub(super) first_unsearched_page: u64,
     /// The free list pages that have gained extents since startup and may have some to discard.
     pub(super) undiscarded: BTreeSet<u64>,
@@ -50,11 +50,11 @@ impl Allocator {
 
 /// A planned allocation of extents. It is planned before any latch is taken, and logged by [`ExtentAllocation::apply`].
 pub(super) struct ExtentAllocation {
-    /// The extent map entries for the new owner, including the `FRESH` bit.
+    /// The allocated extents, as entries for the relation's extent map. They include the `NEVER_WRITTEN_FLAG` bit.
     pub(super) entries: Vec<u64>,
     first_unused_extent: u64,
     free_head: u64,
-    /// The page of the free list that loses its last entries, and how many it keeps.
+    /// The free list page from whose end the extents are taken, and how many entries it keeps.
     truncated_list_page: Option<(PinnedPage, u16)>,
 }
 
@@ -147,8 +147,8 @@ impl ExtentAllocation {
     }
 }
 
-/// Ensures that the extent containing `block` is attached, and returns whether it was fresh (never written before). The
-/// caller must hold the relation's `extension_lock`.
+/// Ensures that the relation has the extent that contains `block`, and returns whether that extent had never been
+/// written before. The caller must hold the relation's `extension_lock`.
 pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) -> PgResult<bool> {
     let index = (u64::from(block) + 1) / EXTENT_PAGES;
     if let Some(entry) = relation.extent(&space.pool, index)? {
@@ -166,7 +166,8 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
     Ok(entry & FRESH != 0)
 }
 
-/// Allocates an extent, plus one for each missing map page on the path to its entry, in one MTR.
+/// Adds an extent to a relation in one MTR. It also allocates an extent for each extent map page that is missing on the
+/// path to the new entry.
 fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation) -> PgResult<u64> {
     let pool = &space.pool;
     let mut allocator = space.allocator.lock();
@@ -208,7 +209,8 @@ fn attach_extent(space: &Space, relation: &Relation, location: ExtentMapLocation
     Ok(*taking.entries.last().expect("at least one extent was taken"))
 }
 
-/// Returns the index and the number of the next extent that [`Space::truncate_front`] has made reusable.
+/// Returns the next extent that [`Space::truncate_front`] has made reusable, as its index in the relation and its
+/// number in the volume.
 fn next_recyclable_extent(
     pool: &BufferPool,
     relation: &Relation,
@@ -221,7 +223,7 @@ fn next_recyclable_extent(
     Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !FRESH)))
 }
 
-/// Returns the slots on the path from the root to the entry at `location`.
+/// Returns the slots on the path through the extent map, from the relation's root page to the entry at `location`.
 fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
     match location {
         ExtentMapLocation::Direct { slot } => vec![slot],
@@ -230,7 +232,7 @@ fn path_slots(location: ExtentMapLocation) -> Vec<u16> {
     }
 }
 
-/// Pins the root and the existing map pages on the path to `location`.
+/// Pins the relation's root page and the existing extent map pages on the path to `location`.
 fn existing_path(
     pool: &BufferPool,
     relation: &Relation,

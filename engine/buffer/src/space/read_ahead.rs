@@ -18,7 +18,8 @@ impl Space {
         relation.cached_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
     }
 
-    /// The pages of those blocks that exist, as far as the extent map can be read.
+    /// Returns the page IDs of the given blocks. It skips blocks that do not exist, or whose extent map page cannot be
+    /// read.
     pub fn pages_of(
         &self,
         relation: &Relation,

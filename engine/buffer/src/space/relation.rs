@@ -28,7 +28,8 @@ pub(super) const SINGLE_INDIRECT_SLOTS: u64 = 32;
 pub(super) const DOUBLE_INDIRECT_SLOTS: u64 = 576;
 pub(super) const FANOUT: u64 = 672;
 
-/// Set in an extent's entry when none of its pages had ever been written when it was attached.
+/// A flag in an extent map entry. It is set if none of the extent's pages had ever been written when it was added to
+/// the relation.
 pub(super) const FRESH: u64 = 1 << 63;
 
 const NODE_OFFSET: usize = 0;
@@ -36,8 +37,8 @@ const FORK_OFFSET: usize = 4;
 pub(super) const NBLOCKS_OFFSET: u16 = 8;
 const HIGH_WATER_OFFSET: usize = 12;
 pub(super) const FIRST_BLOCK_OFFSET: u16 = 16;
-/// The offset of the count of recycled extents: those after the root's extent that were truncated from the front and
-/// reattached at the end.
+/// The offset in the root page of the count of recycled extents. Those are extents that were truncated from the front
+/// of the relation and reattached at its end. The root's own extent is never recycled.
 pub(super) const RECYCLED_OFFSET: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
@@ -59,11 +60,11 @@ pub struct Relation {
 /// The location of an extent's entry in a relation's extent map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ExtentMapLocation {
-    /// In the root.
+    /// The extent's entry is in the relation's root page.
     Direct { slot: u16 },
-    /// In a map page that the root points to.
+    /// The extent's entry is in a map page that the root page points to.
     Single { root_slot: u16, slot: u16 },
-    /// In a map page that a map page points to.
+    /// The extent's entry is in a second-level map page, which is reached through another map page.
     Double { root_slot: u16, middle_slot: u16, slot: u16 },
 }
 
@@ -177,9 +178,9 @@ impl Relation {
         self.page_of_unchecked(pool, block)
     }
 
-    /// Checks whether a block beyond the cached length may be read. On a reader, other pages can point to a block
-    /// before the length has been reloaded. Vacuum can also truncate empty blocks that a running scan may still read,
-    /// even after the reader has been promoted.
+    /// Checks whether a block beyond the cached length of the relation may be read. That can be legitimate on a reader
+    /// instance in two cases. Other pages can point to a new block before the length has been reloaded. And vacuum can
+    /// truncate empty blocks that a running scan may still read, even after the reader has been promoted.
     #[cold]
     fn check_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
@@ -221,7 +222,8 @@ impl Relation {
         Ok(PageId::new((extent & !FRESH) * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
-    /// Returns the entry of the `index`th extent, including the `FRESH` bit, or `None` if it is not attached yet.
+    /// Returns the map entry of the relation's `index`th extent, including the `NEVER_WRITTEN_FLAG` bit, or `None` if
+    /// the relation does not have that extent yet.
     #[inline]
     pub(super) fn extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
         match self.extents.get(index) {
@@ -234,7 +236,7 @@ impl Relation {
         self.extents.set(index, entry);
     }
 
-    /// Reads the map page that contains the entry, and caches all of that page's entries.
+    /// Reads the extent map page that has the entry of the `index`th extent, and caches all of that page's entries.
     #[cold]
     fn load_extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
         let Some(place) = ExtentMapLocation::for_index(index) else { return Ok(None) };
@@ -297,7 +299,7 @@ impl std::fmt::Debug for Relation {
     }
 }
 
-/// Returns the extent number in `slot`, including the `FRESH` bit.
+/// Returns the extent number in `slot`, including the `NEVER_WRITTEN_FLAG` bit.
 pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
     match page.item(slot) {
         Some(bytes) if bytes.len() == 8 && u64_at(bytes, 0) & !FRESH <= PageId::MAX.get() / EXTENT_PAGES => {
@@ -316,7 +318,7 @@ struct ExtentTable {
 
 const FIRST_PART_LEN: u64 = 16;
 
-/// The part that has `index`, and the position within it.
+/// Returns which part of an `ExtentTable` contains `index`, and the position within that part.
 #[inline]
 fn part_of(index: u64) -> (usize, usize) {
     let part = (index / FIRST_PART_LEN + 1).ilog2();

@@ -19,8 +19,8 @@ impl Space {
     }
 
     /// Updates the in-memory state after records were applied to the `changed` pages (sorted). It must be called before
-    /// a snapshot can see the changes. Returns the new relation forks; [`Space::take_removed`] returns the removed
-    /// relations.
+    /// a snapshot can see the changes. Returns the new relation forks; [`Space::take_removed_relations`] returns the
+    /// removed relations.
     ///
     /// # Errors
     /// Fails if the volume cannot be read.

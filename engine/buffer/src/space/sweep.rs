@@ -28,11 +28,11 @@ pub enum TransactionOutcome {
     Settled,
 }
 
-/// Extents that one MTR moves to the free list; each costs two small operations.
+/// The number of extents that one MTR moves to the free list. Each costs two small operations.
 const EXTENTS_PER_MTR: usize = 128;
 
-/// Processes the transactions that created or dropped relations, oldest first, and stops after finding `max_unsettled`
-/// unsettled ones.
+/// Frees the relations whose creation aborted or whose drop is visible to all. It goes through their transactions
+/// oldest first, and stops after finding `max_unsettled` whose outcome is still pending.
 pub(super) fn sweep(
     space: &Space,
     max_unsettled: usize,
@@ -101,8 +101,8 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     Ok(true)
 }
 
-/// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation's map to the free list. Returns false if only the
-/// root's own extent was left.
+/// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation to the free list. Returns false if only the
+/// extent with the root page was left.
 fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
     let root_pin = space.pool.pin(root)?;
     let Some((holder, empty_map)) = last_map_page(space, &root_pin)? else { return Ok(false) };
@@ -127,8 +127,8 @@ fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<b
     Ok(true)
 }
 
-/// Returns the page that holds the relation's last entries, and whether its last entry points to a map page that is now
-/// empty. Returns `None` if only the root's own extent is left.
+/// Returns the page that holds the last entries of a relation's extent map, and whether its last entry points to a map
+/// page that is now empty. Returns `None` if only the extent with the root page is left.
 fn last_map_page(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
@@ -164,8 +164,8 @@ struct ExtentRelease {
     head: Option<PinnedPage>,
     /// The extents added to the current head page.
     head_extents: Vec<u64>,
-    /// If not all extents fit: the page that becomes the list's new head (the first page of a freed extent), and the
-    /// extents added to it.
+    /// The page that becomes the free list's new head, and the extents added to it. It is the first page of a freed
+    /// extent, and is only needed if not all extents fit on the current head.
     new_head: Option<(PinnedPage, Vec<u64>)>,
     old_head: u64,
 }

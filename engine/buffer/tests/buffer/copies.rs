@@ -7,7 +7,7 @@ use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BufferPool, MemVolume, RelKey, RelNode, Relation, Space, kinds};
 use redoubt_page::Op;
 
-/// More reads than it takes for a page to get a shared copy.
+/// A number of reads that is enough for a page to get a copy for unlatched reads.
 const READS: u64 = 100;
 
 /// Two blocks, each with the same number in its special area.

@@ -14,7 +14,7 @@ fn key(node: u32) -> RelKey {
     RelKey::main(RelNode(node))
 }
 
-/// Creates a volume with `RELATIONS` relations, where relation n was created by transaction n.
+/// Creates a volume with `RELATION_COUNT` relations, where relation n was created by transaction n.
 fn space_with_many_relations(volume: &MemVolume) -> Space {
     let space = Space::create(&BufferPool::new(Arc::new(volume.clone()), 8192), 42).unwrap();
     for node in 1..=RELATIONS {

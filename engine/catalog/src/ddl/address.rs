@@ -74,7 +74,7 @@ pub enum DependencyKind {
 }
 
 impl DependencyKind {
-    /// The letter in `deptype`.
+    /// Returns the letter that represents this kind in `pg_depend.deptype`.
     pub fn letter(self) -> char {
         match self {
             DependencyKind::Normal => 'n',

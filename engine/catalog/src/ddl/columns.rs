@@ -41,7 +41,7 @@ pub struct NewColumn {
     pub collation: Oid,
     /// Declared number of dimensions of an array.
     pub dimensions: i32,
-    /// NOT NULL.
+    /// Whether the column is declared NOT NULL.
     pub not_null: bool,
     /// The `attidentity`: `a` for GENERATED ALWAYS, `d` for BY DEFAULT, or NUL if not an identity column.
     pub identity: char,
@@ -49,22 +49,22 @@ pub struct NewColumn {
     pub generated: char,
     /// The STORAGE setting, if it overrides the type's default.
     pub storage: Option<char>,
-    /// `attcompression`, or NUL.
+    /// The column's compression method (`attcompression`), or NUL for the default.
     pub compression: char,
     /// Whether the column is defined locally, rather than only inherited.
     pub is_local: bool,
     /// The number of parents from which the column is inherited.
     pub inherited_count: i32,
-    /// `attstattarget`.
+    /// The column's statistics target for ANALYZE (`attstattarget`).
     pub statistics_target: i32,
-    /// `attoptions`.
+    /// The column's options (`attoptions`), as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,
     /// The value for rows that predate the column (`attmissingval`). Without one, they read as NULL.
     pub missing: Option<Datum>,
 }
 
 impl NewColumn {
-    /// A plain, nullable column.
+    /// Returns the definition of a nullable column with default properties.
     pub fn new(name: impl Into<Arc<str>>, type_oid: Oid, typmod: i32, collation: Oid) -> Self {
         NewColumn {
             name: name.into(),
@@ -173,7 +173,7 @@ impl Ddl<'_> {
         on(ObjectAddress::new(class::COLLATION, column.collation))
     }
 
-    /// The `pg_attribute` row of a column.
+    /// Builds the `pg_attribute` row of a column.
     pub(super) fn attribute_row(
         &self,
         relation: Oid,
@@ -214,7 +214,8 @@ impl Ddl<'_> {
         })
     }
 
-    /// Appends a column to a relation and returns its attribute number. Existing rows read as `missing`.
+    /// Appends a column to a relation and returns its attribute number. In existing rows, the column reads as its
+    /// `missing_value`.
     ///
     /// # Errors
     /// `42701` if a column with that name exists, `54011` for too many columns, `42P16` for a pseudo-type.

@@ -25,13 +25,13 @@ pub struct NewConstraint {
     pub index: Oid,
     /// The attribute numbers of the key columns, or of the columns that a CHECK refers to.
     pub columns: Vec<i16>,
-    /// DEFERRABLE.
+    /// Whether the constraint is DEFERRABLE.
     pub deferrable: bool,
-    /// INITIALLY DEFERRED.
+    /// Whether the constraint is INITIALLY DEFERRED.
     pub deferred: bool,
-    /// False for NOT VALID.
+    /// Whether existing rows are known to satisfy the constraint. False for NOT VALID.
     pub validated: bool,
-    /// False for NOT ENFORCED.
+    /// Whether the constraint is enforced. False for NOT ENFORCED.
     pub enforced: bool,
     /// Whether the last column is marked WITHOUT OVERLAPS or PERIOD.
     pub period: bool,
@@ -39,7 +39,7 @@ pub struct NewConstraint {
     pub is_local: bool,
     /// The number of parents from which the constraint is inherited.
     pub inherited_count: i32,
-    /// NO INHERIT.
+    /// Whether the constraint is NO INHERIT, so that child tables do not inherit it.
     pub no_inherit: bool,
     /// For a partition's constraint, the corresponding constraint of the parent table. Otherwise 0.
     pub parent: Oid,
@@ -49,7 +49,7 @@ pub struct NewConstraint {
     pub exclusion_operators: Option<Vec<Oid>>,
     /// The foreign key details, if this is a foreign key.
     pub foreign: Option<NewForeignKey>,
-    /// Objects that the condition refers to; columns of the table itself come from `columns`.
+    /// The objects that the CHECK condition refers to. Columns of the table itself are listed in `columns` instead.
     pub referenced: Vec<ObjectAddress>,
 }
 

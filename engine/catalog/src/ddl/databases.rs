@@ -18,11 +18,11 @@ pub struct NewDatabase {
     pub owner: Oid,
     /// The template database to copy.
     pub template: Oid,
-    /// CONNECTION LIMIT, -1 for none.
+    /// The maximum number of concurrent connections (CONNECTION LIMIT), or -1 for no limit.
     pub connection_limit: i32,
-    /// IS_TEMPLATE.
+    /// Whether the database is a template (the IS_TEMPLATE option).
     pub is_template: bool,
-    /// ALLOW_CONNECTIONS.
+    /// Whether clients may connect to the database (the ALLOW_CONNECTIONS option).
     pub allow_connections: bool,
 }
 

@@ -30,7 +30,7 @@ pub struct DropResult {
     pub notices: Vec<PgError>,
 }
 
-/// The most objects that one message lists.
+/// The maximum number of dependent objects that one error or notice lists.
 const MAX_REPORTED: usize = 100;
 
 /// Flags that describe why an object is in the set to drop.
@@ -57,7 +57,7 @@ struct DependencySearch<'s> {
     targets: Vec<Target>,
     /// Indexes into `targets`, by class and OID. A relation's entry also lists its columns.
     positions: FxHashMap<(Oid, Oid), Vec<usize>>,
-    /// The path of the depth-first search, from an original object to the current one.
+    /// The path of the depth-first search, from an object named in the drop request to the current one.
     stack: Vec<(ObjectAddress, DropFlags)>,
     originals: &'s [ObjectAddress],
     take_locks: bool,
@@ -111,9 +111,9 @@ impl Ddl<'_> {
         Ok(search)
     }
 
-    /// Finds, locks and drops the objects and their dependents, except `kept`. A previous holder of one of the locks
-    /// may have changed the set, so the search repeats until every object found was in `locked` before the catalogs
-    /// were read.
+    /// Finds, locks and drops the objects and their dependents, except `kept`. While this waits for a lock, the lock's
+    /// holder may add or remove dependents. The search therefore repeats until every object that it finds was already
+    /// in `locked` when the catalogs were read.
     fn drop_set(
         &self,
         objects: &[ObjectAddress],
@@ -192,7 +192,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Adds an object to the set after everything that depends on it.
+    /// Adds an object to the set of objects to drop, after recursively adding everything that depends on it.
     fn collect(
         &self,
         object: ObjectAddress,
@@ -234,7 +234,8 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Returns the object that this one is a part of, unless the search came here from that object.
+    /// Returns the object that `object` is an internal part of, which must be dropped in its place. Returns `None` if
+    /// there is no such owner, or if the dependency search reached `object` from that owner.
     fn owner_to_drop_instead(
         &self,
         object: ObjectAddress,
@@ -505,8 +506,8 @@ impl<'s> DependencySearch<'s> {
         self.stack.iter().any(|(other, _)| covers(*other, object))
     }
 
-    /// Whether the object is already in the set. A column counts as present if its relation is. If the object is a
-    /// relation, any of its columns in the set are marked as subobjects.
+    /// Whether the object is already in the set of objects to drop. A column counts as present if its relation is. If
+    /// the object is a relation, any of its columns in the set are marked as subobjects.
     fn is_target(&mut self, object: ObjectAddress, reached: DropFlags) -> bool {
         let mut known = false;
         for at in self.positions.get(&(object.class, object.object)).into_iter().flatten() {

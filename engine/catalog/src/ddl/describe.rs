@@ -17,9 +17,9 @@ use redoubt_functions::{Datum, Oid};
 pub(super) struct NamedClass {
     pub(super) class: Oid,
     pub(super) kind_name: &'static str,
-    /// The column that holds the name.
+    /// The catalog column that holds an object's name.
     pub(super) name: &'static str,
-    /// The column that holds the schema.
+    /// The catalog column that holds an object's schema, if objects of this class have one.
     pub(super) schema: Option<&'static str>,
 }
 

@@ -91,7 +91,8 @@ impl Ddl<'_> {
         self.update(*id, row, &PgEnum { enumlabel: to.into(), ..row.clone() })
     }
 
-    /// Allocates an OID for a label, skipping any OID that [`Ddl::value_between`] has already chosen out of sequence.
+    /// Allocates an OID for a label, skipping any OID that [`Ddl::choose_enum_value`] has already chosen out of
+    /// sequence.
     pub(super) fn allocate_label_oid(&self) -> PgResult<Oid> {
         loop {
             let oid = self.allocate_oid()?;

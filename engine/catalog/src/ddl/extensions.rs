@@ -8,8 +8,8 @@ use crate::rows::{PgClass, PgDepend, PgExtension, PgInitPrivs, PgLanguage, PgNam
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
-/// The object classes that can be extension members. Objects of other classes are parts of these, or are shared between
-/// databases.
+/// The object classes that can be extension members. An object of any other class is either part of such an object, or
+/// is shared between databases.
 const MEMBER_CLASSES: &[Oid] = &[
     class::ACCESS_METHOD,
     class::CAST,
@@ -78,7 +78,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// The extension whose script is running.
+    /// Returns the OID of the extension whose script is running, if any.
     pub fn creating_extension(&self) -> Option<Oid> {
         self.store.extension_script()?.lock().as_ref().map(|script| script.extension)
     }

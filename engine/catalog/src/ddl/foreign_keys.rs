@@ -21,7 +21,7 @@ pub struct NewForeignKey {
     pub on_delete: char,
     /// The MATCH type: `f` full or `s` simple.
     pub match_type: char,
-    /// Columns that ON DELETE SET NULL or SET DEFAULT sets, if not all.
+    /// The columns that ON DELETE SET NULL or SET DEFAULT changes, or `None` for all referencing columns.
     pub set_columns: Option<Vec<i16>>,
     /// For each column, the equality operator that compares a referenced value with a referencing value.
     pub pk_fk_operators: Vec<Oid>,
@@ -31,7 +31,7 @@ pub struct NewForeignKey {
     pub fk_fk_operators: Vec<Oid>,
 }
 
-/// The bits of `tgtype` (PostgreSQL's catalog/pg_trigger.h).
+/// The bit of `pg_trigger.tgtype` for a row-level trigger (PostgreSQL's catalog/pg_trigger.h).
 const ROW: i16 = 1;
 const INSERT: i16 = 4;
 const DELETE: i16 = 8;
@@ -81,8 +81,9 @@ impl Ddl<'_> {
         self.change_relation(row.conrelid, |class| class.relhastriggers = true)
     }
 
-    /// Returns the foreign keys that reference a table, in OID order. This includes constraints derived for it as a
-    /// partition of a referenced table, but not the copies in the partitions of a referencing table.
+    /// Returns the foreign keys that reference a table, in OID order. If the table is a partition, this includes the
+    /// constraints derived for it from foreign keys that reference its parent. It excludes the copies of a foreign key
+    /// in the partitions of a referencing table.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -149,7 +150,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// The triggers that a constraint has.
+    /// Returns the triggers that belong to a constraint.
     fn triggers_of(&self, constraint: Oid) -> PgResult<Vec<PgTrigger>> {
         self.view().probe(index::TRIGGER_CONSTRAINT, &[Datum::Oid(constraint)])
     }

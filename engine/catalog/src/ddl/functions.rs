@@ -19,8 +19,8 @@ pub struct NewFunction {
 }
 
 impl Ddl<'_> {
-    /// Finds a function by schema, name and argument types. Ignores built-in functions that a user's function may
-    /// displace.
+    /// Finds a function by schema, name and argument types. Ignores those built-in functions that are renamed
+    /// automatically when a user creates a function with the same name.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.
@@ -30,8 +30,8 @@ impl Ddl<'_> {
         Ok(found.map(|row| row.oid).filter(|oid| !PgProc::is_displaceable(*oid)))
     }
 
-    /// Frees a name for a new function by renaming any displaceable built-in function with that name in the schema.
-    /// References to the built-in function by OID stay valid.
+    /// Makes a name available for a new function. Some built-in functions give way to user functions: any of those that
+    /// has this name in the schema is renamed. References to the built-in function by OID stay valid.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.

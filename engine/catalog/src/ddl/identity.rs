@@ -23,7 +23,8 @@ pub struct Identity {
     pub text: String,
     /// The identity in the form of the `object_names` argument of `pg_get_object_address`.
     pub names: Vec<String>,
-    /// The matching `object_args` argument of `pg_get_object_address`.
+    /// The identity's argument types or other qualifiers, in the form of the `object_args` argument of
+    /// `pg_get_object_address`.
     pub args: Vec<String>,
 }
 
@@ -70,7 +71,7 @@ impl CatalogView<'_> {
     /// Returns the identity of an object, or `None` if it does not exist.
     ///
     /// # Errors
-    /// Same as [`Identity::kind_of`]. Also fails if a catalog page cannot be read.
+    /// Same as [`ObjectIdentity::generic_type_name`]. Also fails if a catalog page cannot be read.
     pub fn identify(&self, object: ObjectAddress) -> PgResult<Option<Identity>> {
         let kind = Identity::kind_of(object.class)?;
         let Some((_, row)) = object_row(self.store(), object)? else { return Ok(None) };

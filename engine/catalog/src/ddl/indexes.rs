@@ -29,9 +29,9 @@ pub struct NewIndex {
     pub columns: Vec<NewIndexColumn>,
     /// The number of key columns.
     pub key_columns: usize,
-    /// UNIQUE.
+    /// Whether the index is UNIQUE.
     pub unique: bool,
-    /// NULLS NOT DISTINCT.
+    /// Whether a unique index treats NULLs as equal (NULLS NOT DISTINCT).
     pub nulls_not_distinct: bool,
     /// Whether the index enforces the primary key.
     pub primary: bool,
@@ -45,11 +45,11 @@ pub struct NewIndex {
     pub ready: bool,
     /// A partial index's condition, in its stored form.
     pub predicate: Option<Arc<str>>,
-    /// `reloptions`.
+    /// The index's storage parameters (`reloptions`), as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,
     /// The table columns that the index expressions and predicate refer to.
     pub expression_columns: Vec<i16>,
-    /// Other objects that the index expressions and predicate refer to.
+    /// The objects, other than the table's columns, that the index expressions and predicate refer to.
     pub referenced: Vec<ObjectAddress>,
 }
 
@@ -66,9 +66,9 @@ pub struct NewIndexColumn {
     pub opclass: Oid,
     /// Collation; 0 if the type has none.
     pub collation: Oid,
-    /// DESC.
+    /// Whether the column is sorted in descending order (DESC).
     pub descending: bool,
-    /// NULLS FIRST.
+    /// Whether NULLs sort before other values (NULLS FIRST).
     pub nulls_first: bool,
     /// The operator class options, as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,

@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 
 const CHUNK_BYTES: u64 = 2048;
-/// The maximum size of a large object. It follows from the chunk number being an `integer`.
+/// The maximum size of a large object in bytes. The limit exists because chunk numbers are of type `integer`.
 pub const MAX_LARGE_OBJECT_BYTES: u64 = i32::MAX as u64 * CHUNK_BYTES;
 
 fn chunk_key(oid: Oid, piece: u64) -> [Datum; 2] {

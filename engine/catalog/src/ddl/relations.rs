@@ -11,7 +11,7 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// `pg_am.oid` of heap.
+/// The OID of the `heap` table access method.
 const HEAP: Oid = 2;
 
 /// The definition of a relation to create. Its indexes, constraints and defaults are added separately.
@@ -23,7 +23,7 @@ pub struct NewRelation {
     pub name: Arc<str>,
     /// The relation's schema.
     pub namespace: Oid,
-    /// `pg_class.relkind`.
+    /// The kind of relation (`pg_class.relkind`).
     pub kind: char,
     /// The owning role.
     pub owner: Oid,
@@ -35,7 +35,7 @@ pub struct NewRelation {
     pub tablespace: Oid,
     /// The relation's columns.
     pub columns: Vec<NewColumn>,
-    /// `reloptions`.
+    /// The relation's storage parameters (`reloptions`), as `name=value` strings.
     pub options: Option<Vec<Arc<str>>>,
     /// The composite type of a typed table, or 0.
     pub of_type: Oid,
@@ -302,7 +302,7 @@ impl Ddl<'_> {
         Ok(node)
     }
 
-    /// Creates new, empty storage for a relation, which keeps its old storage until [`Ddl::adopt_storage`]. Used by
+    /// Creates new, empty storage for a relation, which keeps its old storage until [`Ddl::switch_to_storage`]. Used by
     /// rewrites that read the old storage while writing the new.
     ///
     /// # Errors
@@ -318,7 +318,7 @@ impl Ddl<'_> {
         Ok(node)
     }
 
-    /// Switches a relation to storage created by [`Ddl::new_storage`], and drops its old storage.
+    /// Switches a relation to storage created by [`Ddl::create_new_storage`], and drops its old storage.
     ///
     /// # Errors
     /// Same as [`Ddl::replace_storage`].
@@ -383,7 +383,7 @@ pub(super) fn acl_roles(acl: &Acl) -> Vec<Oid> {
     acl.0.iter().flat_map(|item| [item.grantee, item.grantor]).collect()
 }
 
-/// The `pg_class` row of a new relation.
+/// Builds the `pg_class` row of a new relation.
 pub(super) fn class_row(new: &NewRelation, oid: Oid, row_type: Oid) -> PgClass {
     let frozen = u32::from(matches!(new.kind, 'r' | 'm' | 't'));
     let (pages, tuples) = match new.kind {

@@ -9,7 +9,7 @@ use redoubt_functions::{Oid, types as t};
 /// The definition of a sequence to create. The caller must write its data row (`last_value`, `log_cnt`, `is_called`).
 #[derive(Clone, Debug)]
 pub struct NewSequence {
-    /// The relation: kind `S`, without columns.
+    /// The definition of the sequence's relation, which has `relkind` `S` and no columns.
     pub relation: NewRelation,
     /// The `pg_sequence` row. Its `seqrelid` is assigned on creation.
     pub parameters: PgSequence,

@@ -51,8 +51,8 @@ impl Ddl<'_> {
         self.change_relation(table.oid, |row| row.reltoastrelid = 0)
     }
 
-    /// Adds the columns and indexes that TOAST tables lack in formats up to 5. Built-in TOAST tables already have
-    /// theirs from the initial data.
+    /// Adds the missing columns and index to TOAST tables that were created in volume formats up to 5. Built-in TOAST
+    /// tables already have them from the initial data.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be written.

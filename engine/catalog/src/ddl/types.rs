@@ -36,7 +36,7 @@ pub struct NewDomain {
     pub dimensions: i32,
     /// Collation; 0 if the type has none.
     pub collation: Oid,
-    /// NOT NULL.
+    /// Whether the domain is declared NOT NULL.
     pub not_null: bool,
     /// The DEFAULT expression, in its stored form and as SQL text.
     pub default: Option<(Arc<str>, Arc<str>)>,
@@ -45,11 +45,11 @@ pub struct NewDomain {
 /// The position at which to add an enum label.
 #[derive(Clone, Copy, Debug)]
 pub enum EnumLabelPosition<'a> {
-    /// After all existing labels.
+    /// The new label goes after all existing labels.
     Last,
-    /// Before this existing label.
+    /// The new label goes before the given existing label.
     Before(&'a str),
-    /// After this existing label.
+    /// The new label goes after the given existing label.
     After(&'a str),
 }
 

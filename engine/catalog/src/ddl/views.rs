@@ -6,7 +6,7 @@ use crate::rows::PgRewrite;
 use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 
-/// The rule that makes a relation a view.
+/// The name of the ON SELECT rule that holds a view's query.
 const RETURN_RULE: &str = "_RETURN";
 
 impl Ddl<'_> {

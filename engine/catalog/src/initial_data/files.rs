@@ -34,7 +34,7 @@ static FILES: &[(PostgresVersion, Files)] = &[
     ),
 ];
 
-/// The prefix of an overlay line that deletes the row with the given key.
+/// The prefix of a line, in a later version's data file, that deletes the earlier version's row with the given key.
 const REMOVED: &str = "-\t";
 
 /// Returns the files that apply to the current version, oldest first.
@@ -42,7 +42,8 @@ pub(super) fn in_use() -> impl Iterator<Item = &'static (&'static str, &'static 
     FILES.iter().filter(|(since, _)| *since <= PostgresVersion::current()).flat_map(|(_, files)| *files)
 }
 
-/// A catalog's header and rows in the current version. Both are empty if it has no file.
+/// Returns the header line and the row lines of a catalog's initial data in the current version. Both are empty if the
+/// catalog has no data file.
 pub(crate) fn lines(catalog: &str) -> (&'static str, Vec<&'static str>) {
     let (mut header, mut rows) = ("", Vec::new());
     let key = |line: &'static str| line.trim_start_matches(REMOVED).split('\t').take(key_columns(catalog));

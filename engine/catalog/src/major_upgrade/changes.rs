@@ -155,7 +155,7 @@ impl BuiltInChanges {
     }
 }
 
-/// The names of a function's OUT parameters.
+/// Returns the names of a function's OUT parameters.
 fn out_parameter_names(function: &PgProc) -> Vec<&str> {
     let all = function.proargnames.iter().flatten().zip(function.proargmodes.iter().flatten());
     all.filter(|(_, mode)| **mode == 'o').map(|(name, _)| &**name).collect()

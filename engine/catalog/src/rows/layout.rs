@@ -14,9 +14,9 @@ const RENAMED: [(&str, &str); 2] = [("colllocale", "colliculocale"), ("datlocale
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     name: &'static str,
-    /// Names and types, in order.
+    /// The names and type OIDs of the catalog's columns, in order.
     pub(crate) columns: Vec<(&'static str, Oid)>,
-    /// For each field, the position of its column.
+    /// For each field of the row struct, the position of its column, or `None` if this version lacks the column.
     positions: Vec<Option<usize>>,
 }
 
@@ -39,7 +39,7 @@ impl Layout {
         }
     }
 
-    /// Writes a field, if the version has its column.
+    /// Writes a field into its column of a row. Does nothing if this PostgreSQL version lacks the column.
     pub(crate) fn write<T: Field>(&self, row: &mut [Datum], field: usize, value: &T) {
         let Some(at) = self.positions[field] else { return };
         let (name, type_oid) = self.columns[at];

@@ -18,7 +18,7 @@ pub const GIST: Oid = 783;
 /// `pg_am.oid` of spgist.
 pub const SPGIST: Oid = 4000;
 
-/// The strategy numbers of the btree operators, and of the hash equality operator.
+/// The strategy number of the btree `<` operator.
 const LESS: i16 = 1;
 const EQUAL: i16 = 3;
 const GREATER: i16 = 5;

@@ -15,7 +15,7 @@ const GREATER: i16 = 5;
 /// function must be consistent with those operators.
 #[derive(Debug)]
 pub struct DerivedOrder {
-    /// The family that the operators come from.
+    /// The built-in operator family whose operators the user-defined class reuses.
     pub family: Oid,
     /// Whether the order is reversed: the class's "less than" is the built-in family's "greater than".
     pub is_reversed: bool,

@@ -14,7 +14,7 @@ enum ScalarComponent {
     Text(Oid),
     Citext(Oid),
     Jsonb,
-    /// Any other extension type.
+    /// A value of an extension type other than `citext`.
     Opaque,
 }
 

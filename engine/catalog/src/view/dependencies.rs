@@ -28,7 +28,8 @@ pub struct Dependencies {
     recorded_in: CatalogState,
     /// The keys that were looked up. `None` means a dependency on all of the catalogs.
     keys: Option<Arc<[Key]>>,
-    /// The two fields of the latest catalog state in which the results were verified to be unchanged.
+    /// The latest [`CatalogState`] in which the lookups were verified to give the same results, stored as its two
+    /// fields.
     last_verified: [AtomicU64; 2],
 }
 
@@ -175,7 +176,8 @@ impl<'a> CatalogView<'a> {
         true
     }
 
-    /// Like [`CatalogView::satisfies`]. If the dependencies are still valid, also adds them to the active recordings.
+    /// Whether the recorded lookups still have the same results in this view. If they do, also adds them to the
+    /// dependencies that are currently being recorded.
     pub fn reuse_if_valid(&self, dependencies: &Dependencies) -> bool {
         let (recorder, is_good) = (&self.session.recorder, self.satisfies(dependencies));
         if is_good && recorder.is_on.load(Relaxed) {
@@ -187,13 +189,14 @@ impl<'a> CatalogView<'a> {
         is_good
     }
 
-    /// Makes the active recordings depend on all of the catalogs, so that any catalog change invalidates them.
+    /// Makes the plans whose dependencies are being recorded depend on all of the catalogs, so that any catalog change
+    /// invalidates them.
     pub fn depend_on_all(&self) {
         self.session.recorder.add_all();
     }
 
-    /// Returns the extension that owns the operator class of a `pg_amop` row. No dependency is recorded, because a
-    /// member's origin never changes.
+    /// Returns the extension that owns the operator class of a `pg_amop` row. No plan dependency is recorded, because
+    /// the row always belongs to the same extension.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -10,7 +10,7 @@ use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
 impl PgProc {
-    /// Whether this is a built-in Aurora compatibility function that a user's function of the same name displaces.
+    /// Whether this is a built-in Aurora compatibility function that a user's function of the same name overrides.
     /// PostgreSQL and earlier releases lack these functions, so a database may define its own.
     pub fn is_displaceable(function: Oid) -> bool {
         (8960..8980).contains(&function)
@@ -34,8 +34,8 @@ impl CatalogView<'_> {
         self.cached_list(KeyRef::name(Lookup::ProcsByName, 0, name), index::PROC_NAME, &[Datum::text(name)])
     }
 
-    /// Like [`CatalogView::procs_by_name`], but omits displaceable built-in functions if a schema in `path` has another
-    /// function with that name.
+    /// Returns all functions with this name, in all schemas. Built-in Aurora compatibility functions are omitted if a
+    /// schema in `path` has a user's function with that name, which overrides them.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

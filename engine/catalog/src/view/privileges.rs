@@ -8,7 +8,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::Oid;
 use redoubt_version::{Behavior, is_built_in};
 
-/// The OIDs of the predefined roles `pg_read_all_data` and `pg_write_all_data`.
+/// The OID of the predefined role `pg_read_all_data`.
 const READ_ALL_DATA: Oid = 6181;
 const WRITE_ALL_DATA: Oid = 6182;
 /// The OID of the predefined role `pg_maintain`.

@@ -1,8 +1,9 @@
 //! The special roles of Amazon RDS (`docs/aurora.md`).
 //!
-//! They are ordinary `pg_authid` rows, and are special only if they have the setting [`RdsRole::SETTING`], which dumps
-//! preserve. An *administrator* is a role with the privileges of `rds_superuser`. It can create other roles and act as
-//! them, so while `rds_superuser` exists, anything that administrators must not access is restricted to superusers.
+//! They are ordinary `pg_authid` rows, and are special only if they have the setting [`RdsRole::MARKER_SETTING`], which
+//! dumps preserve. An *administrator* is a role with the privileges of `rds_superuser`. It can create other roles and
+//! act as them, so while `rds_superuser` exists, anything that administrators must not access is restricted to
+//! superusers.
 
 use super::CatalogView;
 use crate::acl::{Acl, AclItem, Privileges};
@@ -24,7 +25,7 @@ const PATH_PARAMETERS: [&str; 4] =
     ["extension_control_path", "extension_destdir", "redoubt.extension_path", "redoubt.tsearch_data"];
 const PASSWORD_CATALOGS: [&str; 5] =
     ["pg_authid", "pg_shadow", "pg_statistic", "pg_subscription", "pg_user_mapping"];
-/// Symbol prefixes of the functions that administrators may execute but PUBLIC may not.
+/// The symbol prefixes of the built-in functions that members of `rds_superuser` may execute but PUBLIC may not.
 const ADMINISTRATIVE_SYMBOLS: [&str; 10] = [
     "amcheck:",
     "aws_s3:",
@@ -54,9 +55,9 @@ pub enum RdsRole {
 impl RdsRole {
     /// All RDS roles.
     pub const ALL: [RdsRole; 4] = [Self::Superuser, Self::Replication, Self::Password, Self::Iam];
-    /// The role setting that distinguishes an RDS role from a user's role with the same name. The name deliberately has
-    /// no dot: on a server that does not know the setting, any role could store a dotted (custom) one, and an upgrade,
-    /// dump or import would carry it over.
+    /// The name of the role setting that distinguishes an RDS role from a user's role with the same name. The name
+    /// deliberately has no dot. A server without this feature would accept a dotted name from any role as a custom
+    /// setting, and an upgrade, dump or import would then turn that role into an RDS role.
     pub const SETTING: &str = "redoubt_rds_role";
 
     /// Returns the role's SQL name.
@@ -69,7 +70,7 @@ impl RdsRole {
         }
     }
 
-    /// Whether a list of `name=value` settings turns [`Self::SETTING`] on.
+    /// Whether a list of `name=value` settings turns on [`Self::MARKER_SETTING`], which marks a role as an RDS role.
     pub fn is_set_in(list: &[Arc<str>]) -> bool {
         let mut settings = list.iter().filter_map(|one| one.split_once('='));
         settings.any(|(name, value)| name == Self::SETTING && parse_bool(value) == Some(true))
@@ -82,13 +83,13 @@ impl RdsRole {
 }
 
 impl CatalogView<'_> {
-    /// Returns the OID of an RDS role, if it exists and has [`RdsRole::SETTING`] on.
+    /// Returns the OID of an RDS role, if it exists and has [`RdsRole::MARKER_SETTING`] on.
     pub fn rds_role(&self, which: RdsRole) -> PgResult<Option<Oid>> {
         let Some(row) = self.role_by_name(which.name())? else { return Ok(None) };
         Ok(self.has_rds_setting(row.oid)?.then_some(row.oid))
     }
 
-    /// Whether [`RdsRole::SETTING`] is on for a role, in all databases.
+    /// Whether [`RdsRole::MARKER_SETTING`], which marks a role as an RDS role, is on for a role in all databases.
     pub fn has_rds_setting(&self, role: Oid) -> PgResult<bool> {
         let rows: Vec<PgDbRoleSetting> = self.probe(index::DB_ROLE_SETTING, &[0, role].map(Datum::Oid))?;
         Ok(rows.iter().flat_map(|row| &row.setconfig).any(|list| RdsRole::is_set_in(list)))
@@ -132,7 +133,7 @@ impl CatalogView<'_> {
         Ok(false)
     }
 
-    /// Returns a function's ACL, extended with the EXECUTE privilege that administrators have implicitly.
+    /// Returns a function's ACL, extended with the EXECUTE privilege that members of `rds_superuser` have implicitly.
     pub fn function_acl<'p>(&self, function: &'p PgProc) -> PgResult<Option<Cow<'p, Acl>>> {
         let Some(mut acl) = function.proacl.as_ref().map(Cow::Borrowed) else { return Ok(None) };
         if function.is_administrative()
@@ -192,7 +193,7 @@ impl CatalogView<'_> {
 }
 
 impl PgProc {
-    /// Whether administrators may execute this function and grant that privilege to others.
+    /// Whether members of `rds_superuser` may execute this function and grant that privilege to others.
     pub fn is_administrative(&self) -> bool {
         const INTERNAL_AND_C: [Oid; 2] = [12, 13];
         INTERNAL_AND_C.contains(&self.prolang)

@@ -172,7 +172,7 @@ impl CatalogView<'_> {
             .is_ok_and(|at| children[at].inhdetachpending))
     }
 
-    /// Like [`CatalogView::children_of`], but includes partitions with a pending detach.
+    /// Returns the direct inheritance children or partitions of a table, including partitions with a pending detach.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -246,8 +246,8 @@ impl CatalogView<'_> {
         Ok(found.expect("a list is never absent"))
     }
 
-    /// Returns the members of an enum type, in sort order. Their `enumsortorder` is replaced by the position stored in
-    /// values, which two members may share.
+    /// Returns the members of an enum type, in sort order. In the returned rows, `enumsortorder` is replaced by the
+    /// sort position that is embedded in stored enum values. Two members may have the same position.
     ///
     /// # Errors
     /// Fails if a catalog page cannot be read.

@@ -75,6 +75,8 @@ impl SampleSchema {
     }
 }
 
+/// Creates the sample schema that the tests use, equivalent to these statements:
+///
 /// ```sql
 /// create schema s;
 /// create table s.t(a int primary key, b varchar(10) default 'x' not null,

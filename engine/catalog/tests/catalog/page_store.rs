@@ -135,7 +135,7 @@ impl Session<'_> {
     }
 }
 
-/// `CREATE TABLE name (a int, b text)`.
+/// Returns the definition of a table, as for `CREATE TABLE name (a int, b text)`.
 fn table(name: &str) -> NewRelation {
     let columns = vec![NewColumn::new("a", t::INT4, -1, 0), NewColumn::new("b", t::TEXT, -1, 100)];
     NewRelation { columns, ..NewRelation::new('r', PUBLIC, name, SUPERUSER) }

@@ -180,7 +180,8 @@ struct ReceivedTaskState {
     eval_context: Arc<EvalContext>,
     snapshot: Snapshot,
     metrics: ExecutionPlanMetricsSet,
-    /// The key filters by number. A filter whose keys are collected by another task passes all rows.
+    /// The runtime join filters of the task, keyed by their IDs. If another task collects a filter's keys, the filter
+    /// stays empty here and passes all rows.
     key_filters: Mutex<HashMap<u64, Arc<KeyFilter>>>,
 }
 

@@ -37,7 +37,7 @@ use url::Url;
 
 type Exec = Arc<dyn ExecutionPlan>;
 
-/// The buffer for rows received from one task and not yet consumed.
+/// The size of the buffer for rows that have been received from one task and not yet consumed.
 const CONNECTION_BUFFER_BYTES: usize = 4 << 20;
 
 /// The readers chosen to run one query.
@@ -51,8 +51,8 @@ pub(crate) struct ReaderSet {
 }
 
 impl ReaderSet {
-    /// Chooses the readers for a statement. Returns `None` unless at least two can see the same data as the statement;
-    /// readers cannot see its transaction's private state.
+    /// Chooses the readers that run a statement. Returns `None` unless at least two readers can see the same data as
+    /// the statement. A reader cannot see state that is private to the statement's transaction.
     pub(crate) fn choose(distribution: &DistributionOptions, ctx: &ExecContext<'_>) -> Option<ReaderSet> {
         let txn = ctx.storage.txn;
         let is_private =
@@ -82,8 +82,8 @@ impl ReaderSet {
         meter::stats(&self.metrics.clone_inner(), node)
     }
 
-    /// Has `datafusion-distributed` number the stages of a split plan. Returns the executable plan and its task
-    /// context.
+    /// Prepares a plan that has been split into stages for execution, by having `datafusion-distributed` number the
+    /// stages. Returns the executable plan and its task context.
     pub(crate) fn prepare(
         &self,
         (plan, context): (Exec, &TaskContext),

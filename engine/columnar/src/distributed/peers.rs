@@ -28,8 +28,8 @@ use url::Url;
 
 /// The name of the header that carries a task's [`TaskOptions`].
 pub(super) const TASK_OPTIONS_HEADER: &str = "redoubt-terms";
-/// The largest window that HTTP/2 allows. With a smaller one, the streams of a client that stops reading would block
-/// all others.
+/// The HTTP/2 flow-control window of a connection, set to the largest allowed value. With a smaller one, the streams of
+/// a client that stops reading would block all others.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 

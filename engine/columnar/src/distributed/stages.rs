@@ -27,12 +27,12 @@ type Exec = Arc<dyn ExecutionPlan>;
 /// Where a plan node runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Placement {
-    /// In whichever task needs its rows. The subtree is unchanged.
+    /// The node runs in whichever task needs its rows, and its subtree is left unchanged.
     Anywhere,
-    /// In every task, each processing its share. The node has several partitions, so any node that needs all rows
-    /// together has a merging node below it.
+    /// The node runs in every task of its stage, and each task processes a share of the rows. Such a node has several
+    /// partitions, so any node above it that needs all rows together already has a merging node in between.
     Distributed,
-    /// In a single task, which receives rows from other tasks.
+    /// The node runs in a single task, which receives rows from other tasks.
     Gathered,
 }
 
@@ -95,8 +95,8 @@ impl StagePlanner {
         Ok(Arc::new(NetworkCoalesceExec::try_new(divided, self.tasks, 1)?))
     }
 
-    /// Places a join. It may be distributed by the side whose unmatched rows it returns, or by either side if it
-    /// returns none.
+    /// Decides where a join runs. An outer, semi or anti join can be distributed only by splitting the side whose rows
+    /// it preserves. An inner join can be distributed by splitting its probe side.
     fn place_join(self, node: &Exec, kind: JoinType) -> Result<(Exec, Placement)> {
         let (table, probe) = (node.children()[0], node.children()[1]);
         let (placed_probe, probe_place) = self.place_node(probe)?;
@@ -143,7 +143,7 @@ impl StagePlanner {
         replace_build_input(table, Arc::new(NetworkBroadcastExec::try_new(rows, producers)?))
     }
 
-    /// Places a union. Either all of its inputs are distributed, or none.
+    /// Decides where a union runs. Either all of its inputs are distributed across tasks, or none is.
     fn place_union(self, node: &Exec) -> Result<(Exec, Placement)> {
         let placed =
             node.children().into_iter().map(|input| self.place_node(input)).collect::<Result<Vec<_>>>()?;
@@ -206,8 +206,8 @@ fn build_input(table: &Exec) -> &Exec {
     if merged.is::<CoalescePartitionsExec>() { merged.children()[0] } else { merged }
 }
 
-/// Rebuilds a join's build side over another input. Its keys are collected in the join's task, whose scans filter by
-/// them.
+/// Rebuilds a join's build side with `rows` as its input. The node that collects the join keys stays in the join's
+/// task, so that the scans in that task can filter by them.
 fn replace_build_input(table: &Exec, rows: Exec) -> Result<Exec> {
     let merged: Exec = Arc::new(CoalescePartitionsExec::new(rows));
     if is_wrapped(table) { with_children(table, [merged]) } else { Ok(merged) }

@@ -21,8 +21,9 @@ use std::task::{Poll, ready};
 
 #[derive(Debug)]
 pub(super) struct TaskExec {
-    /// One plan reference per partition that has not started. They are released early because the library retains this
-    /// node for a while, and a plan retains its hash tables.
+    /// One reference to the plan for each partition that has not started yet. Each is released when its partition
+    /// starts, because a plan keeps its hash tables alive, and `datafusion-distributed` keeps this node for a while
+    /// after the query.
     plans: Mutex<Vec<Option<Arc<dyn ExecutionPlan>>>>,
     properties: Arc<PlanProperties>,
     snapshot: Snapshot,

@@ -54,7 +54,7 @@ struct OpenBucketFile {
 #[derive(Clone)]
 pub(super) struct Bucket {
     manager: Arc<SpillManager>,
-    /// `None` if the bucket has no rows.
+    /// The bucket's spill file, or `None` if the bucket has no rows.
     file: Option<Arc<dyn SpillFile>>,
     pub rows: usize,
 }

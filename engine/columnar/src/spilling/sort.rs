@@ -26,9 +26,10 @@ const MEMORY_FACTOR: usize = 2;
 /// A run of sorted rows in a file.
 struct SortedRun {
     rows: Bucket,
-    /// The batch size, small enough that a merge needs less memory than sorting the run did.
+    /// The number of rows per batch in the run's file. It is small enough that merging runs needs less memory than
+    /// sorting this run did.
     batch_rows: usize,
-    /// The number of times that its rows have been merged.
+    /// The number of times that the run's rows have been merged.
     level: usize,
 }
 
@@ -36,7 +37,7 @@ pub(super) fn execute(input: BatchStream, run: OperatorContext) -> BatchStream {
     stream::once(run.sort(input)).try_flatten().boxed()
 }
 
-/// Sorts an input on behalf of another node, to whose metrics the time is added.
+/// Sorts an input for another plan node, and adds the time taken to that node's metrics.
 pub(crate) fn sort_stream(
     (input, schema): (BatchStream, SchemaRef),
     order: LexOrdering,

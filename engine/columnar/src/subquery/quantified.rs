@@ -16,7 +16,8 @@ use redoubt_plan::program::Value;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The maximum number of distinct subquery rows. A batch is compared with all of them between interrupt checks.
+/// The maximum number of distinct rows that the subquery of an ANY or ALL comparison may return. It is limited because
+/// a batch is compared with all of those rows without checking for interrupts.
 const MAX_ROWS: usize = 1000;
 
 #[derive(Clone, Serialize, Deserialize)]

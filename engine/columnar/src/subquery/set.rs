@@ -10,7 +10,8 @@ use redoubt_plan::subplan::HashedKey;
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 
-/// The maximum number of columns. Each subset of them may need its own hash set.
+/// The maximum number of columns in a hashed IN subquery. It is small because each combination of NULL columns may need
+/// its own hash set.
 pub(crate) const MAX_KEYS: usize = 4;
 /// The memory overhead per member, in addition to its bytes.
 const MEMBER_BYTES: usize = 32;

@@ -19,12 +19,13 @@ pub(crate) struct MovingAggregate<'a> {
     call: &'a AggCall,
     readers: Vec<ColumnReader<'a>>,
     filter: Option<&'a BooleanArray>,
-    /// The argument buffer: a position for the state, then one row's arguments.
+    /// The buffer for the transition function's arguments: a place for the state, followed by one row's arguments.
     args: Vec<Datum>,
     state: GroupState,
     /// The range of rows aggregated into the state, if they are consecutive.
     aggregated_range: Option<Range<usize>>,
-    /// The number of those rows that were not skipped by FILTER or for a NULL argument.
+    /// The number of rows aggregated into the state. Rows skipped by FILTER or because of a NULL argument are not
+    /// counted.
     aggregated_count: usize,
 }
 

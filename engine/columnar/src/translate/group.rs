@@ -29,8 +29,8 @@ use redoubt_plan::{NodeId, Plan, Slot};
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// Above this number of groups, rows are repartitioned among the threads directly, without partial aggregation in each
-/// thread.
+/// The largest expected number of groups for which each thread aggregates its rows partially first. With more groups,
+/// the rows are repartitioned among the threads directly.
 const MANY_GROUPS: f64 = 30_000.0;
 /// The maximum number of grouping sets in a subtree.
 const MAX_GROUPING_SETS: usize = 16;
@@ -65,7 +65,8 @@ pub(crate) fn depends_on_order(plan: &Plan, node: NodeId, aggregation: &Aggregat
             .any(|(at, call)| matches!(kind_of(plan, node, at, call), AggregateKind::Call(..)))
 }
 
-/// Whether input order can affect a call's result only in which of several equal values it returns.
+/// Whether an aggregate call's result is independent of input order, except for which of several equal values it
+/// returns.
 fn is_order_insensitive(call: &AggCall) -> bool {
     const ORDER_INSENSITIVE_NAMES: &str = "count min max bool_and bool_or every bit_and bit_or bit_xor";
     let Expr::Aggregate(aggregate) = &call.expr else { return false };
@@ -124,7 +125,7 @@ struct AggregateBuilder {
     calls: Vec<AggregateCallSpec>,
     /// The number of input columns so far.
     width: usize,
-    /// Whether more than [`MANY_GROUPS`] groups are expected.
+    /// Whether more than [`MAX_GROUPS_FOR_PARTIAL_AGG`] groups are expected.
     has_many_groups: bool,
 }
 
@@ -298,8 +299,9 @@ impl Translator<'_> {
         Ok(TranslatedNode { exec: self.union(inputs)?, columns })
     }
 
-    /// Translates INTERSECT and EXCEPT. A group's minimum and maximum flag show which inputs contain its row. With ALL,
-    /// the count and sum of the flags show how often.
+    /// Translates INTERSECT and EXCEPT as an aggregation. Each input row has a flag for the side that it came from, so
+    /// the minimum and maximum flag of a group show which sides contain its row. With ALL, the count and sum of the
+    /// flags show how many times.
     pub(super) fn set_operation(&mut self, node: &SetOperationNode) -> TranslateResult<TranslatedNode> {
         if !node.hashed || node.keys.is_empty() {
             return reject("this form of INTERSECT and EXCEPT");

@@ -23,7 +23,8 @@ use redoubt_plan::program::{Step, Value};
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use std::sync::Arc;
 
-/// With this many inner rows or more, a nested loop would occupy its thread too long for a whole batch of outer rows.
+/// The number of inner rows from which a nested loop's outer batches are split into slices. Joining a whole batch would
+/// otherwise occupy the thread for too long.
 const MANY_INNER_ROWS: f64 = 256.0;
 
 /// One input of a join, with its key columns after its other columns.
@@ -215,8 +216,9 @@ impl Translator<'_> {
     }
 }
 
-/// Traces a node's slot back to the scan and column that it comes from, provided that dropping a row at the scan only
-/// drops rows with that value here.
+/// Traces a node's slot back to the scan and column that it comes from, so that a join filter can be applied at that
+/// scan. Returns `None` if dropping a row at the scan could affect rows of this node that have another value in the
+/// slot.
 fn find_source_scan(
     plan: &Plan,
     code: &ProgramMetadata,
@@ -283,7 +285,7 @@ fn key_output(key: &HashKey, value: &Value, mine: Repr, other: Repr) -> Translat
     Ok(OutputColumn::equality_key(slot, type_oid, true))
 }
 
-/// Converts a join type, given that the outer input is DataFusion's right side.
+/// Converts a join type to DataFusion's, in which the outer input is the right side.
 fn join_type(join: JoinType) -> DataFusionJoin {
     match join {
         JoinType::Inner => DataFusionJoin::Inner,

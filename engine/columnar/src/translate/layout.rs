@@ -26,12 +26,13 @@ impl Translator<'_> {
         }
     }
 
-    /// Returns a slot's layout, as recorded for a program or scan, or else that of its initial value.
+    /// Returns a slot's Arrow layout: the one recorded when a program or scan wrote the slot, or else that of its
+    /// initial value.
     pub(super) fn layout(&self, slot: Slot) -> Option<Repr> {
         self.layouts.get(&slot).copied().or_else(|| Repr::for_datum(&self.eval_context.frame[slot.index()]))
     }
 
-    /// Like [`Translator::layout`], but returns the heap-encoded layout for a slot that is always NULL.
+    /// Like [`Translator::slot_layout`], but returns the heap-encoded layout for a slot that is always NULL.
     pub(super) fn layout_or_encoded(&self, slot: Slot) -> Repr {
         self.layout(slot).unwrap_or(Repr::Encoded)
     }
@@ -44,7 +45,8 @@ impl Translator<'_> {
         Ok(self.layout_or_encoded(to))
     }
 
-    /// Like [`repr_of`], for values that are only compared and passed on, which may be of a domain or enum type.
+    /// Like [`type_layout`], but also accepts domain and enum types. Used for values that are only compared and passed
+    /// on.
     pub(super) fn base_repr(&self, type_oid: Oid) -> TranslateResult<Repr> {
         repr_of(base_type(&self.plan.base_types, type_oid))
     }
@@ -155,7 +157,7 @@ fn relabel_repr(site: &CallSite) -> Option<Repr> {
     Repr::for_type(from).and(Repr::for_type(site.result_type)).filter(|_| can_relabel(from, site.result_type))
 }
 
-/// The layout of a type's values.
+/// Returns the Arrow layout of a type's values, or fails if the type has none.
 pub(super) fn repr_of(type_oid: Oid) -> TranslateResult<Repr> {
     Repr::for_type(type_oid).ok_or_else(|| Untranslatable(format!("values of {}", type_name(type_oid))))
 }

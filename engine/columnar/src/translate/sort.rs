@@ -53,7 +53,7 @@ impl<'a> Translator<'a> {
     }
 
     /// Translates the Sort node below a grouping, keeping its key columns. Grouping is done by hashing, so the sort
-    /// itself runs only if the result depends on row order (`sees_order`).
+    /// itself runs only if the result depends on row order (`needs_order`).
     pub(super) fn grouping_input(
         &mut self,
         sort: NodeId,

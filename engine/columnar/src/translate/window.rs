@@ -23,7 +23,8 @@ use std::sync::Arc;
 struct WindowInput {
     ops: Vec<BatchOp>,
     outputs: Vec<OutputColumn>,
-    /// The number of columns so far. One output can yield several, for a call's arguments.
+    /// The number of input columns so far. It can exceed the number of `outputs`, because the output for a call's
+    /// arguments has one column per argument.
     width: usize,
 }
 

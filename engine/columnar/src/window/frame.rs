@@ -11,9 +11,9 @@ use std::ops::Range;
 pub(crate) enum FrameEdge {
     /// The start or end of the partition.
     Unbounded,
-    /// This many rows after the current row, or before it if negative.
+    /// The bound is this many rows after the current row, or before it if negative.
     Rows(i64),
-    /// This many peer groups after the current row's group, or before it if negative.
+    /// The bound is this many peer groups after the current row's group, or before it if negative.
     Groups(i64),
     /// An offset from the current row's ORDER BY key.
     Range(RangeOffset),
@@ -53,15 +53,16 @@ impl FrameSpec {
     }
 }
 
-/// The rows of a frame, as three ranges: those before the rows that EXCLUDE removes, the current row if only its ties
-/// are excluded, and those after. Each range only moves forward.
+/// The rows of a window frame, as three ranges: the rows before those that EXCLUDE removes; the current row, if EXCLUDE
+/// TIES keeps it; and the rows after. From one row to the next, each range only moves forward.
 pub(crate) type FrameRanges = [Range<usize>; 3];
 
 /// Computes the frame of each sorted row.
 pub(super) struct Frames<'a> {
     pub frame: &'a FrameSpec,
     pub peers: &'a PeerGroups,
-    /// For the start and the end bound, if it is a [`FrameEdge::Range`], its row for each peer group.
+    /// The precomputed rows for RANGE bounds with an offset: one list for the start bound and one for the end bound,
+    /// each with one row per peer group.
     pub range_bounds: [Vec<u32>; 2],
 }
 
@@ -112,7 +113,7 @@ pub(super) struct PeerGroups {
 /// A row's position within its partition and peer group.
 pub(super) struct RowPosition<'a> {
     pub row: usize,
-    /// The index of the row's partition, and of its peer group within that partition.
+    /// The index of the row's partition.
     pub partition: usize,
     pub group: usize,
     /// The part of [`PeerGroups::group_starts`] for the row's partition.
@@ -120,7 +121,8 @@ pub(super) struct RowPosition<'a> {
 }
 
 impl PeerGroups {
-    /// Finds the boundaries in sorted key columns, of which the first `partition_keys` are the PARTITION BY keys.
+    /// Finds the partition and peer group boundaries in sorted key columns, of which the first `partition_key_count`
+    /// are the PARTITION BY keys.
     pub(super) fn new(
         keys: &[ArrayRef],
         partition_keys: usize,

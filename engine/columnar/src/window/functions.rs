@@ -25,7 +25,8 @@ use std::sync::Arc;
 /// A window function call.
 pub(crate) struct WindowFunctionCall {
     kind: WindowFunctionKind,
-    /// The input columns of its arguments. With a FILTER, the last column says whether each row passes.
+    /// The input columns that hold the call's arguments. With a FILTER, the last column says whether each row passes
+    /// it.
     pub columns: Range<usize>,
     pub result: Repr,
 }

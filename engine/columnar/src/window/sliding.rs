@@ -26,7 +26,8 @@ pub(super) fn slide<S: Clone + Default>(
     Ok(())
 }
 
-/// The two stacks. `front[n]` combines the n + 1 rows before `middle`, and `back` the rows from `middle` to `end`.
+/// The two stacks of partial aggregates for a sliding range of rows. `front[n]` combines the n + 1 rows before
+/// `middle`, and `back` combines the rows from `middle` to `end`.
 #[derive(Default)]
 struct Stacks<S> {
     front: Vec<S>,

@@ -24,7 +24,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a failing request is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
-/// Size limits imposed by S3.
+/// The maximum length of an object's path that S3 allows.
 const MAX_PATH_BYTES: usize = 1024;
 const MAX_NAME_BYTES: usize = 63;
 const MAX_HEADER_BYTES: usize = 8192;

@@ -105,8 +105,8 @@ impl Upload {
     }
 }
 
-/// Converts a store error to a `PgError`. For denied access the server's message is omitted, because it may contain a
-/// user mapping's credentials.
+/// Converts an error of the S3 client to a `PgError`. If access was denied, the server's message is omitted, because it
+/// may contain a user mapping's credentials.
 fn to_pg_error(error: Error) -> PgError {
     match error {
         Error::NotFound { path, .. } => {

@@ -17,7 +17,8 @@ pub(super) struct SortedEntries {
 }
 
 impl SortedEntries {
-    /// Reads a whole index and verifies its structure. Not for BRIN, whose entries do not point to rows.
+    /// Reads all entries of an index, and verifies its structure. It cannot be used for BRIN, whose entries do not
+    /// point to rows.
     pub(super) fn read(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Self> {
         let tx = rows.scope.tx;
         let mut sorted = ExternalSort::new(&tx.work_limits(), maintenance_memory_bytes(tx));

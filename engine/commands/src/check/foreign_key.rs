@@ -16,7 +16,7 @@ use redoubt_statement::running::ALL_ROWS;
 use redoubt_statement::scope::{PG_CATALOG, StatementScope};
 use redoubt_statement::stored_text::with_analyze_context_in_path;
 
-/// Returns the tables that the join reads.
+/// Returns the tables that the anti-join for checking a foreign key reads.
 pub(super) fn joined_tables(scope: &StatementScope<'_>, key: Oid) -> PgResult<Vec<Oid>> {
     let mut all = Vec::new();
     for table in scope.catalog().constraint_by_oid(key)?.iter().flat_map(|key| [key.conrelid, key.confrelid])
@@ -72,13 +72,13 @@ pub(super) fn check(
 #[derive(Default)]
 struct Orphans {
     count: u64,
-    /// The keys of the first few orphans, as text.
+    /// The keys of the first few rows that have no referenced row, as text.
     examples: Vec<String>,
-    /// The values of `repair::ROW_IDENTITY` for the first orphans.
+    /// The values of `repair::ROW_IDENTITY_SQL` for the first rows that have no referenced row.
     identities: Vec<String>,
 }
 
-/// Runs a query that returns the `columns` and the row identity of each orphan.
+/// Runs a query for the rows that have no referenced row. The query must return their `columns` and their row identity.
 fn find_orphans(
     scope: &StatementScope<'_>,
     table: &Relation,

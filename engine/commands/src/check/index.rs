@@ -22,7 +22,7 @@ struct IndexFaults {
     repeated: FaultyRows,
     wrong_values: FaultyRows,
     dangling: FaultyRows,
-    /// The TIDs of the first rows counted in `missing`.
+    /// The TIDs of the first rows that are missing from the index.
     unindexed: Vec<Tid>,
 }
 
@@ -98,8 +98,8 @@ impl IndexFaults {
         }
     }
 
-    /// Handles an index entry that has no visible row. Usually the row is dead or too new. An all-visible page has no
-    /// such rows, and index-only scans rely on that, so there the entry counts as dangling.
+    /// Checks an index entry that has no visible row. Usually the row is just dead or too new. On an all-visible page
+    /// the entry counts as dangling, because such a page has no invisible rows and index-only scans rely on that.
     fn check_unmatched_entry(
         &mut self,
         rows: &VisibleRows<'_>,
@@ -165,8 +165,8 @@ fn compare(
     Ok(faults)
 }
 
-/// Adjusts `found` to match what a search would see, for index methods in which comparing the entries' bytes is too
-/// strict or too lax.
+/// Adjusts the index entries in `found` to match what a search would see. This is needed for index methods in which
+/// comparing the entries' bytes is too strict or too lax.
 fn normalize_entries(
     ctx: &ExecContext<'_>,
     (index, maker): (&IndexInfo, &mut IndexKeyBuilder),
@@ -199,7 +199,8 @@ fn normalize_entries(
     Ok(())
 }
 
-/// Whether two payloads decode to the same values. Their bytes can differ after a change of type or release.
+/// Whether the stored and the expected payload of an index entry decode to the same values. Their bytes can differ
+/// after a type change or an upgrade.
 fn payloads_match(
     rows: &VisibleRows<'_>,
     index: &IndexInfo,

@@ -14,12 +14,12 @@ use redoubt_plan::metadata::IndexInfo;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{canonical_sql, read_standalone_expression, shape_of};
 
-/// Settings that prevent a damaged index, a constraint or a policy from affecting which rows are changed.
+/// SET commands that prevent a damaged index, a constraint or a policy from affecting which rows a repair changes.
 const FULL_SCAN_SETTINGS: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; \
                               SET LOCAL constraint_exclusion = off; SET LOCAL row_security = off;";
-/// A setting that prevents a DELETE from cascading to referencing rows.
+/// A SET command that prevents a DELETE from cascading to referencing rows.
 const NO_CASCADES: &str = "SET LOCAL session_replication_role = replica;";
-/// Settings that the names and constants in a deparsed expression depend on.
+/// SET commands for the settings that the names and constants in a deparsed expression depend on.
 const DEPARSE_SETTINGS: &str =
     "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL array_nulls = on; SET LOCAL xmloption = content;";
 /// The settings that casts depend on. A repair runs with the same values as the check that found the rows.
@@ -59,7 +59,7 @@ pub(super) fn table_from_item(scope: &StatementScope<'_>, table: &Relation) -> P
     Ok(if table.kind == 'r' { format!("ONLY {name}") } else { name })
 }
 
-/// Returns the SQL condition that a row's [`ROW_IDENTITY`] is one of these values.
+/// Returns the SQL condition that a row's [`ROW_IDENTITY_SQL`] is one of these values.
 pub(super) fn identity_condition(identities: &[String]) -> String {
     let list = Vec::from_iter(identities.iter().map(|identity| format!("\"{identity}\""))).join(",");
     format!("{ROW_IDENTITY} OPERATOR(pg_catalog.=) ANY ('{{{list}}}'::pg_catalog.text[])")
@@ -96,8 +96,8 @@ fn round_trips(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<bool> {
     }
 }
 
-/// Returns the SQL that must precede a DELETE to stop foreign keys from cascading it, if any would. The next check
-/// reports the referencing rows as orphans.
+/// Returns the SQL that must precede a repair's DELETE so that foreign keys do not cascade it, if any would. The next
+/// check then reports the rows that referenced the deleted ones.
 pub(super) fn disable_cascades_sql(scope: &StatementScope<'_>, table: &Relation) -> PgResult<String> {
     let mut family =
         Vec::from_iter(scope.catalog().all_inheritors(table.oid)?.into_iter().map(|(oid, _)| oid));
@@ -172,8 +172,8 @@ pub(super) fn reindex(rows: &VisibleRows<'_>, index: &IndexInfo) -> PgResult<Str
     Ok(format!("REINDEX INDEX {how}{name};"))
 }
 
-/// Returns SQL that deletes each found row that conflicts, under a unique index or an exclusion constraint, with an
-/// earlier row or with a row that was not found.
+/// Returns SQL that deletes the rows in `found` that violate a unique index or an exclusion constraint. A row is
+/// deleted if it conflicts with an earlier row, or with a row that is not in `found`.
 pub(super) fn delete_conflicts(
     rows: &VisibleRows<'_>,
     index: &IndexInfo,
@@ -238,8 +238,9 @@ fn deparse(rows: &VisibleRows<'_>, expr: &Expr) -> PgResult<std::sync::Arc<str>>
     canonical_sql(rows.scope, expr, Some(&shape_of(rows.table)))
 }
 
-/// Writes the literals of printed SQL in printable ASCII, with `E` where they need escapes. They then mean the same under any
-/// `standard_conforming_strings` and `client_encoding`, which a SET in the same query string would change too late.
+/// Rewrites the string literals of deparsed SQL in printable ASCII, as `E'...'` where they need escapes. They then mean
+/// the same under any `standard_conforming_strings` and `client_encoding`. A SET in the same query string would take
+/// effect too late for that.
 fn escape_literals(sql: &str) -> String {
     let (mut out, mut chars) = (String::new(), sql.chars().peekable());
     let mut is_in_name = false;

@@ -215,7 +215,7 @@ pub(super) struct CopyRows<'a> {
     env: &'a dyn Env,
     error_location: CopyErrorLocation,
     started: bool,
-    /// The tuple builder to use once read-ahead starts, with `workers` threads.
+    /// The tuple builder that is used once read-ahead starts.
     tuple_builder: Option<CopyTupleBuilder>,
     workers: usize,
     read_ahead: Option<CopyReadAhead>,

@@ -10,7 +10,7 @@ use std::io::Read;
 
 /// The number of bytes read from a file at a time.
 const FILE_CHUNK_BYTES: u64 = 64 * 1024;
-/// The buffer is compacted when this many bytes have been consumed.
+/// The number of consumed bytes at which the input buffer is compacted.
 const COMPACT_BYTES: usize = 64 * 1024;
 /// The maximum line length, as in PostgreSQL.
 const MAX_LINE_BYTES: usize = (1 << 30) - 1;
@@ -35,7 +35,7 @@ pub(super) struct Input<'a> {
     encoding: Encoding,
     /// Bytes read but not yet converted to UTF-8: an incomplete character, or everything from an invalid one onward.
     unconverted: Vec<u8>,
-    /// The window's length at the last read, in units of `memory::STEP_BYTES`.
+    /// The length of the unconsumed input when the memory limit was last checked, in units of `memory::STEP_BYTES`.
     reserved_steps: usize,
     /// Progress counters, updated with the number of bytes read.
     pub progress: Option<&'a Progress>,
@@ -55,7 +55,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Sets the encoding of the source. The window always contains UTF-8.
+    /// Sets the encoding of the source. The buffered input is always converted to UTF-8.
     pub(super) fn set_source_encoding(&mut self, encoding: Encoding) {
         self.encoding = encoding;
     }
@@ -65,16 +65,16 @@ impl<'a> Input<'a> {
         &self.bytes[self.at..]
     }
 
-    /// Discards the first `count` bytes of the window.
+    /// Discards the first `count` unconsumed bytes.
     pub(super) fn consume(&mut self, count: usize) {
         self.at += count;
     }
 
-    /// Reads more input into the window. Returns false at the end of input.
+    /// Reads more input into the buffer. Returns false at the end of input.
     ///
     /// # Errors
-    /// `57014` if the client aborts the COPY or the statement is canceled. `54000` or `53200` if the window, which by
-    /// then holds a single line, is too long. File errors and fatal connection errors are passed on.
+    /// `57014` if the client aborts the COPY or the statement is canceled. `54000` or `53200` if the unconsumed input,
+    /// which by then is a single line, is too long. File errors and fatal connection errors are passed on.
     pub(super) fn fill(&mut self) -> PgResult<bool> {
         self.check_long_line()?;
         if !self.encoding.needs_conversion() {

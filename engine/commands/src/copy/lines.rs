@@ -24,7 +24,7 @@ pub(super) struct Lines<'a> {
     line_end: Option<LineEnd>,
     /// The length of the current line, without its terminator.
     length: usize,
-    /// The offset in the window at which the next line starts.
+    /// The offset in the unconsumed input at which the next line starts.
     next_line_offset: usize,
     ended: bool,
     /// The number of the current line, starting at 1.
@@ -149,7 +149,7 @@ impl<'a> Lines<'a> {
         }
     }
 
-    /// Returns the byte at offset `at` in the window, or `None` if the input ends before it.
+    /// Returns the byte at offset `at` in the unconsumed input, or `None` if the input ends before it.
     fn peek(&mut self, at: usize) -> PgResult<Option<u8>> {
         while self.input.window().len() <= at {
             if !self.input.fill()? {
@@ -250,7 +250,7 @@ pub(super) fn bad_format(message: &str) -> PgError {
     PgError::new(code::BAD_COPY_FILE_FORMAT, message)
 }
 
-/// Builds a `22021` error that shows as many bytes as the invalid sequence should have.
+/// Builds the `22021` error for invalid UTF-8. It shows as many bytes as the invalid sequence should have.
 pub(super) fn invalid_utf8(bytes: &[u8]) -> PgError {
     let expected = match bytes.first() {
         Some(0xC0..=0xDF) => 2,

@@ -11,7 +11,7 @@ pub(super) enum Verbosity {
     Silent,
     /// Emit one notice with the number of skipped rows.
     Default,
-    /// Also emit a notice for each skipped row.
+    /// Emit a notice for each skipped row, in addition to the one with their number.
     Verbose,
 }
 

@@ -425,7 +425,7 @@ mod tests {
     use super::*;
     use redoubt_sql::tree::{StatementKind, UtilityStatement};
 
-    /// The expected errors are taken from PostgreSQL 15.18.
+    /// Checks that invalid options are rejected with the same errors as in PostgreSQL 15.18.
     #[test]
     fn rejects_invalid_options() {
         let check = |sql: &str, expect: &str| {

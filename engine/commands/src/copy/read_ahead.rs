@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock};
 
-/// A chunk is full at this many bytes or at `CHUNK_LINES` lines. A line longer than this is not put in a chunk.
+/// The size in bytes at which a chunk of lines is full. It is also full at `CHUNK_LINES` lines. A line longer than this
+/// is not put in a chunk.
 const CHUNK_BYTES: usize = 128 << 10;
 const CHUNK_LINES: usize = 4096;
 /// The limit on the tuple data built for one chunk; the session converts the remaining lines. Tuples can be far longer
@@ -35,7 +36,7 @@ pub(super) struct CopyReadAhead {
     chunk: Chunk,
     /// The number of lines of `chunk` returned so far.
     lines_returned: usize,
-    /// The result of [`Lines::advance`] after the last chunk: an error, the end of input, or a line too long for a
+    /// The result of [`LineReader::advance`] after the last chunk: an error, the end of input, or a line too long for a
     /// chunk.
     final_result: Option<PgResult<bool>>,
 }
@@ -62,14 +63,14 @@ impl CopyReadAhead {
         }
     }
 
-    /// Returns the current line, or `None` if it was not read ahead and must be taken from [`Lines`].
+    /// Returns the current line, or `None` if it was not read ahead and must be taken from the [`LineReader`].
     pub(super) fn line(&self) -> Option<Line<'_>> {
         let entry = &self.chunk.entries[self.lines_returned.checked_sub(1)?];
         let tuple = entry.tuple.clone().map(|range| &self.chunk.tuples[range]);
         Some(Line { number: entry.number, text: &self.chunk.text[entry.text.clone()], tuple })
     }
 
-    /// Moves to the next line, like [`Lines::advance`].
+    /// Moves to the next line, like [`LineReader::advance`].
     pub(super) fn advance(&mut self, lines: &mut Lines<'_>) -> PgResult<bool> {
         while self.lines_returned == self.chunk.entries.len() {
             self.lines_returned = 0;

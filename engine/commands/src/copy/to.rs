@@ -238,7 +238,8 @@ struct Encoder<'a> {
     columns: &'a [OutputColumn],
     force_quote: Vec<bool>,
     encoding: Encoding,
-    /// The [`Encoding::ascii_aliases`] of `encoding`.
+    /// The non-ASCII characters that `encoding` converts to ASCII, each with its replacement. See
+    /// [`Encoding::ascii_aliases`].
     aliases: Vec<(char, char)>,
 }
 
@@ -316,8 +317,8 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Replaces the characters that the encoding converts to ASCII. Lines are converted after escaping, so this must
-    /// happen first for those characters to be escaped.
+    /// Replaces the non-ASCII characters that the output encoding converts to ASCII characters. This must happen before
+    /// escaping, because the resulting characters may need to be escaped and a line is converted only afterwards.
     fn replace_aliases(&self, text: &[u8]) -> Vec<u8> {
         let written =
             |c: char| self.aliases.iter().find(|(alias, _)| *alias == c).map_or(c, |(_, ascii)| *ascii);

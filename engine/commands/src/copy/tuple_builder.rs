@@ -24,8 +24,8 @@ pub(super) struct CopyTupleBuilder {
 }
 
 impl CopyTupleBuilder {
-    /// Returns `None` if parsing a column needs the session, for example because its type's input function reads the
-    /// catalogs.
+    /// Creates a tuple builder. Returns `None` if parsing a column needs the session, for example because its type's
+    /// input function reads the catalogs.
     pub(super) fn new(
         desc: &TupleDesc,
         columns: &[CopyInputColumn],
@@ -78,7 +78,7 @@ impl CopyTupleBuilder {
     }
 }
 
-/// Whether the type's input function depends only on [`CopyTupleBuilder::env`].
+/// Whether the type's input function needs only the settings in [`CopyTupleBuilder::env`], and not the session.
 fn is_self_contained(type_oid: Oid) -> bool {
     use types::*;
     let known = [
@@ -135,8 +135,8 @@ fn append_value(attribute: &Attribute, text: &str, env: &PlainEnv, out: &mut Vec
 }
 
 /// Parses a short decimal such as `-12.5` into an integer scaled to its column's scale, and returns it with that scale.
-/// `declared` has the precision in its upper bits and the scale in its low 16 bits, where a negative scale appears as a
-/// large number.
+/// `declared` is the column's type modifier, with the precision in its upper bits and the scale in its low 16 bits. A
+/// negative scale appears there as a large number.
 fn parse_scaled_decimal(text: &str, declared: Option<usize>) -> Option<(i64, u32)> {
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
     if digits.is_empty() || digits.len() > MAX_DIGITS as usize {

@@ -97,7 +97,8 @@ impl KeyedTable {
         Ok(Vec::from_iter(self.key_values(array, which)?.into_iter().map(term)).join(" AND "))
     }
 
-    /// Returns, as literals, the row that has the source key, with that key replaced by the target key.
+    /// Finds the row that has the source key, and returns its values as SQL literals, with the key columns replaced by
+    /// the target key.
     fn target_row(
         &self,
         env: &StatementEnv<'_>,

@@ -188,12 +188,13 @@ pub(super) fn enable(tx: Transaction<'_>, name: &Ident, state: TriggerState) -> 
     })
 }
 
-/// The event trigger state of a running statement. It saves the journal of the enclosing statement, to be restored at
-/// the end.
+/// The event trigger state of a running statement. It saves the enclosing statement's journal of catalog changes, which
+/// is restored at the end.
 pub struct EventTriggerScope(Option<Journal>);
 
 impl EventTriggerScope {
-    /// Fires `ddl_command_start` and starts a journal. Returns `None` if no trigger can fire.
+    /// Fires the `ddl_command_start` triggers, and starts recording the statement's catalog changes. Returns `None` if
+    /// no trigger can fire.
     pub fn begin(tx: Transaction<'_>, statement: &UtilityStatement) -> PgResult<Option<EventTriggerScope>> {
         use ObjectType as O;
         let is_global = matches!(
@@ -255,7 +256,7 @@ impl EventTriggerScope {
     }
 }
 
-/// Fires `login`.
+/// Fires the `login` event triggers.
 ///
 /// # Errors
 /// Returns any error raised by a trigger function.
@@ -264,7 +265,7 @@ pub fn on_login(tx: Transaction<'_>) -> PgResult<()> {
     fire(tx, EVENT_LOGIN, "LOGIN", || Ok(Vec::new()))
 }
 
-/// Fires `table_rewrite`.
+/// Fires the `table_rewrite` event triggers before a table is rewritten.
 pub(super) fn before_rewrite(tx: Transaction<'_>, table: &Relation, reason: RewriteReason) -> PgResult<()> {
     let tag = tx.catalog.journal().lock().as_ref().map(|journal| journal.tag.clone());
     let Some(tag) = tag.filter(|_| table.has_storage()) else { return Ok(()) };

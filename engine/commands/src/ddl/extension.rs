@@ -111,8 +111,8 @@ fn install_declared(
     })
 }
 
-/// Runs `create` and then binds the names in the views and defaults that it created, which declarations provide as SQL
-/// text.
+/// Runs `create`, and then converts the views and defaults that it created from SQL text to analyzed trees. A built-in
+/// extension declares them as SQL text.
 fn with_bound_texts(
     scope: &StatementScope<'_>,
     create: impl FnOnce(Ddl<'_>) -> PgResult<()>,

@@ -101,7 +101,8 @@ pub(super) fn set_owner(
     Ddl::new(scope.store(), &scope.path).change_object_owner(address, new)
 }
 
-/// Finds and locks an object that the current role owns. Returns it with a scope taken after the lock was granted.
+/// Finds and locks an object that the current role owns. Returns it with a `StatementScope` that was created after the
+/// lock was granted.
 pub(super) fn lock_owned_object<'s>(
     tx: Transaction<'s>,
     object: ObjectType,

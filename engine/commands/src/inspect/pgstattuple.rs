@@ -9,7 +9,8 @@ use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
 const PAGE_BYTES: u64 = redoubt_page::PAGE_BYTES as u64;
-/// The index format versions of PostgreSQL 15. Tools read them to conclude that an index needs no rebuild.
+/// The format version that PostgreSQL 15 reports for B-tree and hash indexes. Tools read it to conclude that an index
+/// needs no rebuild.
 const TREE_VERSION: Datum = Datum::Int4(4);
 const GIN_VERSION: Datum = Datum::Int4(2);
 
@@ -22,7 +23,7 @@ pub fn tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     })
 }
 
-/// Implements `pgstattuple_approx`. Here it also reads every page.
+/// Implements `pgstattuple_approx`. Unlike in PostgreSQL, it reads every page.
 pub fn approximate_tuple_stats(tx: Transaction<'_>, oid: Oid) -> PgResult<Vec<Datum>> {
     with_target(tx, oid, |target| {
         target.check_kind("rmt", code::FEATURE_NOT_SUPPORTED, |name| {

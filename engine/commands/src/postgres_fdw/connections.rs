@@ -13,7 +13,7 @@ use redoubt_txn::Isolation;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-/// The connections of one session.
+/// One session's connections to other servers, for `postgres_fdw` and `dblink`.
 #[derive(Default)]
 pub struct Connections {
     all: RefCell<Vec<Connection>>,
@@ -29,8 +29,8 @@ struct Connection {
     server: Oid,
     server_name: Arc<str>,
     info: ConnectionInfo,
-    /// The connection, or `None` once the state of its transaction is unknown. The local transaction then cannot
-    /// commit.
+    /// The connection to the remote server. It becomes `None` if the state of the remote transaction is unknown, and
+    /// the local transaction then cannot commit.
     remote: Option<RemoteConnection>,
     /// The remote nesting depth: 0 outside a transaction, 1 inside one, plus one for each savepoint.
     depth: usize,

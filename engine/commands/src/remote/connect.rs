@@ -14,8 +14,8 @@ use std::time::Instant;
 /// The maximum number of concurrent host name lookups. The C library's resolver cannot be interrupted, so each lookup
 /// occupies a thread until it finishes.
 const MAX_RESOLVERS: usize = 8;
-/// Linux's error codes for a connection that is not established within the socket's timeout: on the first call, and on
-/// later calls.
+/// Linux's error code for the first `connect` call that does not complete within the socket's timeout. Later calls fail
+/// with `EALREADY`.
 const EINPROGRESS: i32 = 115;
 const EALREADY: i32 = 114;
 
@@ -82,7 +82,7 @@ fn resolve(host: &str, port: u16, deadline: Option<Instant>) -> PgResult<Vec<Soc
     })
 }
 
-/// A permit for one of the [`MAX_RESOLVERS`] concurrent lookups.
+/// A permit for one of the [`MAX_CONCURRENT_LOOKUPS`] host name lookups.
 struct ResolverPermit;
 
 impl ResolverPermit {

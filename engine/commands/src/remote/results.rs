@@ -22,7 +22,7 @@ pub(crate) enum Outcome {
     Failed(PgError),
 }
 
-/// The transaction status, parameter values and notifications that a server sends on its own initiative.
+/// The transaction status, parameter values and notifications that a server sends without being asked.
 #[derive(Default)]
 pub(crate) struct RemoteServerStatus {
     pub is_in_transaction: bool,

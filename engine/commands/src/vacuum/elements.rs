@@ -6,7 +6,7 @@ use redoubt_functions::collation::ValueOrder;
 use redoubt_functions::{ArrayValue, Datum, Oid, RangeValue, Span, compare, types};
 use redoubt_statement::scope::StatementScope;
 
-/// Values of `pg_statistic.stakind`.
+/// The `pg_statistic.stakind` code of a list of most common elements.
 const KIND_ELEMENTS: i16 = 4;
 const KIND_ELEMENT_COUNTS: i16 = 5;
 const KIND_LENGTHS: i16 = 6;

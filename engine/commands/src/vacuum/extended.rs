@@ -19,7 +19,7 @@ use redoubt_statement::stored_text::read_expression;
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Values longer than this are excluded from lists of most common combinations.
+/// The maximum size of a value in a list of most common combinations. Longer values are excluded.
 const MAX_VALUE_BYTES: usize = 1024;
 
 /// Returns the highest statistics target of the columns and statistics objects, which determines the sample size.
@@ -223,8 +223,8 @@ struct CombinationAnalyzer<'a> {
 }
 
 impl CombinationAnalyzer<'_> {
-    /// Computes statistics for every column set formed by adding later columns to `set`. There are at most eight
-    /// columns.
+    /// Computes statistics for every column set that is formed by adding later columns to `set`. There are at most
+    /// eight columns.
     fn analyze_supersets(&mut self, set: &[i16], groups: &Groups) -> PgResult<()> {
         let later =
             self.columns.iter().position(|(attno, _)| Some(attno) == set.last()).map_or(0, |at| at + 1);

@@ -18,13 +18,13 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_txn::progress::{Command, Param};
 
-/// The command codes of `pg_stat_progress_cluster`.
+/// The `pg_stat_progress_cluster` command code for CLUSTER.
 const CLUSTER: u32 = 1;
 const VACUUM_FULL: u32 = 2;
 /// The number of rows copied between checks for interrupts.
 const ROWS_PER_CHECK: u64 = 1024;
 
-/// The phase codes of `pg_stat_progress_cluster`.
+/// The `pg_stat_progress_cluster` phase code for scanning the heap.
 pub(crate) const SCANNING_HEAP: u32 = 1;
 const WRITING_NEW_HEAP: u32 = 4;
 const REBUILDING_INDEX: u32 = 6;

@@ -22,11 +22,11 @@ use std::sync::Arc;
 
 /// `pg_class.oid` of `pg_statistic`.
 const PG_STATISTIC: Oid = 2619;
-/// The `pg_statistic.stakind` codes for most common values, histogram and correlation.
+/// The `pg_statistic.stakind` code of a list of most common values.
 const KIND_COMMON: i16 = 1;
 const KIND_HISTOGRAM: i16 = 2;
 const KIND_CORRELATION: i16 = 3;
-/// The phase codes of `pg_stat_progress_analyze`.
+/// The `pg_stat_progress_analyze` phase code for acquiring sample rows.
 const SAMPLING: u32 = 1;
 const SAMPLING_INHERITED: u32 = 2;
 const COMPUTING: u32 = 3;

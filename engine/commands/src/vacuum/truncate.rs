@@ -10,7 +10,8 @@ use redoubt_error::PgResult;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockOutcome, LockTag, LockWait};
 
-/// The thresholds for attempting truncation (PostgreSQL's `REL_TRUNCATE_MINIMUM` and `REL_TRUNCATE_FRACTION`).
+/// The number of empty pages at a table's end from which truncation is always attempted (PostgreSQL's
+/// `REL_TRUNCATE_MINIMUM`). Fewer pages suffice if they make up `1 / TRUNCATE_FRACTION_DIVISOR` of the table.
 const TRUNCATE_MINIMUM_PAGES: u32 = 1000;
 const TRUNCATE_FRACTION: u32 = 16;
 /// The maximum number of pages truncated per lock acquisition.

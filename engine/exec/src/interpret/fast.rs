@@ -151,7 +151,8 @@ mod tests {
     use super::*;
     use redoubt_functions::{CallContext, PlainEnv, builtin, types};
 
-    /// The functions that have a fast step, by OID and C symbol, with the kinds of sample operands to test.
+    /// The functions that the interpreter computes inline, by OID and C symbol, with the kinds of sample operands to
+    /// test.
     const FAST_FUNCTIONS: &[(u32, &str, SampleKind, SampleKind)] = &[
         (65, "int4eq", SampleKind::Int4, SampleKind::Int4),
         (66, "int4lt", SampleKind::Int4, SampleKind::Int4),

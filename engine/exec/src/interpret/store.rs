@@ -12,8 +12,8 @@ use std::sync::Arc;
 /// The subscripts of an assignment, as the slots of their lower and upper bounds.
 type SubscriptSlots = [(Option<Slot>, Option<Slot>)];
 
-/// Returns the value with one part replaced. A NULL value first becomes a row of NULLs, an empty array or an empty
-/// `jsonb`.
+/// Returns a value with one element, slice or field replaced. If the value is NULL, it first becomes a row of NULLs, an
+/// empty array or an empty `jsonb`.
 pub(super) fn store(op: &StoreOp, frame: &[Datum], env: &dyn Env) -> PgResult<Datum> {
     let (old, new) = (&frame[op.old.index()], &frame[op.new.index()]);
     match &op.part {

@@ -15,7 +15,8 @@ use redoubt_plan::{NodeId, NodeKind, Plan, children};
 use redoubt_txn::Isolation;
 use redoubt_version::is_built_in;
 
-/// Whether the input of a nested loop or of a ModifyTable may run ahead of it.
+/// Whether the input of a nested loop or a ModifyTable node may compute rows before that node needs them, in order to
+/// prefetch pages.
 pub(super) fn may_look_ahead(x: &Exec<'_>, consumer: NodeId) -> PgResult<bool> {
     let plan = x.plan;
     let kind = &plan.nodes[consumer.index()].kind;
@@ -107,7 +108,7 @@ fn returns_user_defined_type(site: &CallSite) -> bool {
     columns.chain([site.result_type]).any(|type_oid| !is_built_in(type_oid))
 }
 
-/// Whether all rows of a node are fetched once the first one is.
+/// Whether the plan is certain to fetch all rows of a node once it has fetched the first.
 fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
     let Some((at, parent)) = (0..).zip(&x.plan.nodes).find(|(_, node)| children(&node.kind).contains(&id))
     else {
@@ -125,7 +126,7 @@ fn is_read_to_end(x: &Exec<'_>, id: NodeId) -> bool {
     }
 }
 
-/// Whether each next row takes little work to find, because no scan or join below discards rows.
+/// Whether no scan or join in a subtree discards rows, so that each of its rows takes little work to produce.
 fn discards_no_rows(plan: &Plan, id: NodeId) -> bool {
     let node = &plan.nodes[id.index()];
     match &node.kind {
@@ -155,7 +156,8 @@ fn discards_no_rows(plan: &Plan, id: NodeId) -> bool {
     }
 }
 
-/// Whether a program has no subquery. A subquery has state, which belongs to the current row.
+/// Whether a program has no subquery. A program with one cannot be run for a later row, because the subquery's state
+/// belongs to the current row.
 pub(crate) fn has_no_subquery(program: &Program) -> bool {
     !program.steps.iter().any(|step| matches!(step, Step::SubPlan { .. }))
 }

@@ -11,8 +11,8 @@ use redoubt_plan::node::MergeAppend;
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use redoubt_plan::{NodeId, NodeKind, children};
 
-/// Adds the subtree's initial searches whose keys can be computed from the current slots. The subtree must not be in
-/// the middle of a scan.
+/// Adds to `lookups` the index searches that a subtree will start with, if their keys can be computed from the current
+/// slots. The subtree must not be in the middle of a scan.
 pub(crate) fn add_first_scans(x: &mut Exec<'_>, id: NodeId, lookups: &mut IndexPrefetcher) -> PgResult<()> {
     let inputs = match &x.plan.nodes[id.index()].kind {
         NodeKind::IndexScan(node) => {

@@ -1,17 +1,17 @@
-//! The interrupt check made before every row of every node (decision 85).
+//! The interrupt check made before every row of every node (`docs/decisions/0085-interrupts.md`).
 
 use crate::context::ExecContext;
 use redoubt_error::PgResult;
 use redoubt_txn::Interrupts;
 
-/// The memory limit is checked after this many rows. Code that stores rows or builds large values also checks it
-/// according to their size.
+/// The number of rows after which a node checks the memory limit. Code that stores rows or builds large values makes
+/// additional checks, depending on their size.
 const ROWS_PER_CHECK: u32 = 64;
 
 /// Determines in a few instructions whether a node must make the full interrupt check.
 pub(super) struct InterruptWatch {
-    /// The value of [`Interrupts::global_raise_count`] at the last check. It is compared for every row, because a
-    /// single row can take a long time.
+    /// The value of [`Interrupts::global_raise_count`] at the last check. It is compared with the current value before
+    /// every row, because a single row can take a long time.
     raised: u32,
     rows_left: u32,
 }
@@ -19,7 +19,7 @@ pub(super) struct InterruptWatch {
 impl InterruptWatch {
     pub(super) const NEW: InterruptWatch = InterruptWatch { raised: 0, rows_left: ROWS_PER_CHECK };
 
-    /// Counts a row. If this returns true, the caller must call [`InterruptWatch::check`].
+    /// Counts a row, and returns whether a full check is due. If so, the caller must call [`InterruptWatch::check`].
     #[inline(always)]
     pub(super) fn is_due(&mut self) -> bool {
         self.rows_left = self.rows_left.wrapping_sub(1);

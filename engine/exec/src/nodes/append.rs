@@ -16,7 +16,8 @@ pub(super) struct AppendChildren {
     pub states: Vec<PlanState>,
     /// The indices of the children that the current scan reads.
     pub chosen: Vec<usize>,
-    /// With run-time pruning, all slots that have ever changed, since a child may have been skipped by several scans.
+    /// With run-time pruning, all slots whose values have changed in any rescan so far. They accumulate because a child
+    /// may have been pruned, and so not restarted, in several scans in a row.
     changed: Option<SlotSet>,
     ahead: ReadAhead,
 }
@@ -47,7 +48,7 @@ impl AppendChildren {
         self.chosen.iter().try_for_each(|&at| self.states[at].rescan(x, changed))
     }
 
-    /// Prefetches the first pages of the chosen children from index `place` on. None of them may have started yet.
+    /// Prefetches the first pages of the unpruned children from index `first` on. None of them may have started yet.
     pub(super) fn read_ahead(&mut self, x: &mut Exec<'_>, place: usize) -> PgResult<()> {
         let window = self.ahead.step(x.ctx.storage.engine.pool());
         if window > 0 && is_order_independent(x)? {
@@ -60,7 +61,8 @@ impl AppendChildren {
         Ok(())
     }
 
-    /// See [`Node::reset`]. Returns false if there are many children, since they would retain too much memory.
+    /// Resets the children for another run; see [`Node::reset`]. Returns false if there are many children, since they
+    /// would retain too much memory.
     pub(super) fn reset(&mut self, plan: &Plan) -> bool {
         const MAX_REUSED_CHILDREN: usize = 8;
         if self.states.len() > MAX_REUSED_CHILDREN {
@@ -82,7 +84,7 @@ impl AppendChildren {
 pub(crate) struct AppendState {
     id: NodeId,
     children: AppendChildren,
-    /// The index of the current child among the chosen ones. `None` before the first row.
+    /// The index of the current child among those that were not pruned. `None` before the first row.
     current: Option<usize>,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct BitmapScanState {
     search: BitmapSearchState,
     /// Whether rows of exact pages need a recheck. Rows of lossy pages always do.
     recheck: RecheckMode,
-    /// The bitmap's TIDs for the current page, how many of them have been fetched, and the most recently fetched rows.
+    /// The bitmap's TIDs for the current page.
     tids: Vec<Tid>,
     fetched_tids: usize,
     rows: BlockRows,

@@ -26,7 +26,7 @@ pub(crate) struct HashJoinState {
     table: Option<JoinHashTable>,
     /// The spilled batches, if the inner rows did not fit in memory.
     batches: Option<Box<JoinBatches>>,
-    /// Whether the outer slots contain a row that is being matched, and the next candidate in its hash chain.
+    /// Whether the outer slots contain a row that is currently being matched against the hash table.
     has_outer_row: bool,
     candidate: u32,
     keys: Vec<Datum>,

@@ -34,8 +34,8 @@ use redoubt_plan::scan::IndexScan;
 use redoubt_plan::{NodeId, NodeKind, Plan, Slot, SlotSet};
 use redoubt_txn::Isolation;
 
-/// The first visit to a heap page fetches at most this many rows, since only one may be needed. Each visit that reaches
-/// its limit multiplies the limit by the same factor.
+/// The initial limit on the number of rows fetched from one heap page at once, which is small since only one row may be
+/// needed. Each time that the limit is reached, it is multiplied by this same number.
 const VISIT_GROWTH: usize = 6;
 /// The number of index entries copied beyond those that a LIMIT is expected to need, to allow for dead rows and poor
 /// estimates.
@@ -62,7 +62,7 @@ pub(crate) struct IndexScanState {
     started: bool,
     /// The heap rows fetched for the entries up to the scan's current one.
     rows: BlockRows,
-    /// The maximum number of rows for the next visit to a heap page, and for any visit.
+    /// The maximum number of rows to fetch at once from the next heap page.
     visit_rows: usize,
     max_visit_rows: usize,
     buf: FetchBuf<MaybeToasted>,
@@ -176,7 +176,8 @@ impl IndexScanState {
         Ok(())
     }
 
-    /// Advances in the index. Returns the result for [`Node::next`], or `None` if it has filled `rows` instead.
+    /// Advances to the next index entries. Returns whether there is a row, as [`Node::next`] does, or `None` if it has
+    /// only fetched heap rows into `rows` for the caller to return.
     #[inline(never)]
     fn next_entries<'a>(&mut self, x: &mut Exec<'a>, node: &'a IndexScan) -> PgResult<Option<bool>> {
         match &node.index.form {

@@ -31,7 +31,7 @@ pub(crate) struct MergeJoinState {
     /// The next inner row, which has been read ahead.
     next_inner: Option<InnerRow>,
     inner_done: bool,
-    /// The current group of inner rows with equal keys, and those keys.
+    /// The current group of inner rows that have equal join keys.
     group: TupleStore,
     group_keys: Vec<Datum>,
     group_matched: Vec<bool>,
@@ -50,7 +50,7 @@ enum Phase {
     NextOuter,
     /// Match the outer row against the group, which has the same keys.
     Group,
-    /// Return the group's unmatched rows, then seek.
+    /// Return the unmatched rows of the current group of inner rows, and then advance the inner side.
     FlushGroup,
     /// Advance the inner side to the outer row's keys.
     Seek,
@@ -161,7 +161,8 @@ impl MergeJoinState {
         Ok(false)
     }
 
-    /// Searches for the outer row's group. Returns true if an unmatched row must be returned first.
+    /// Searches for the group of inner rows whose keys equal the outer row's. Returns true if an unmatched row must be
+    /// returned first.
     fn seek(&mut self, x: &mut Exec<'_>) -> PgResult<bool> {
         // A key that contains a NULL matches nothing.
         if !self.outer_keys.iter().any(Datum::is_null)

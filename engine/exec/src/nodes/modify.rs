@@ -42,7 +42,8 @@ pub(crate) struct ModifyTableState {
     target: Option<Box<TargetTable>>,
     /// The tables of an inheritance tree, each opened when its first row is reached.
     tables: Vec<Option<Box<TargetTable>>>,
-    /// The indices of the tree's foreign tables for which a row has been reached.
+    /// The positions, among the tables of an inheritance tree, of the foreign tables in which the statement has reached
+    /// a row.
     foreign_tables: std::collections::BTreeSet<usize>,
     has_begun: bool,
     done: bool,
@@ -63,11 +64,12 @@ pub(crate) struct TargetTable {
     table: TableReader,
     /// The open indexes, parallel to `ModifyTable::indexes`.
     indexes: Vec<OpenIndex>,
-    /// The leaf hint for each index.
+    /// For each index, the leaf at which the last insertion started, which the next insertion may try first.
     leaf_hints: Vec<LeafHint>,
     /// The attribute number and old-row slot of every column.
     old_columns: Vec<(i16, Slot)>,
-    /// See [`update_delete::is_blind_write`].
+    /// Whether the values of a changed row cannot affect any result, trigger or index conflict; see
+    /// [`update_delete::is_blind_write`].
     is_blind_write: bool,
     /// The buffer in which new tuples are formed.
     tuple: Vec<u8>,
@@ -114,8 +116,8 @@ impl TargetTable {
         x.ctx.storage.txn.declare_write_target(heap.table(), storage.chain([heap.node()]));
     }
 
-    /// Ends a run, and returns whether the target can be reused. It cannot with a vector index, which retains this
-    /// run's settings and nodes.
+    /// Ends a run, and returns whether the open table can be reused for the next. A table with a vector index cannot,
+    /// because the open index retains this run's settings and graph nodes.
     fn reset(&mut self) -> bool {
         self.old.reset();
         self.locked.reset();

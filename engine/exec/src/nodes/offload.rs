@@ -16,7 +16,7 @@ pub(crate) struct OffloadState {
 
 /// The executor that is running the subtree.
 enum OffloadSource {
-    /// The rows of the executor that the subtree was offloaded to.
+    /// The executor that the subtree was offloaded to is producing the rows.
     Offloaded(Box<dyn OffloadedRows>),
     /// The row executor's own nodes, after the other executor has failed.
     Fallback(PlanState),

@@ -14,7 +14,7 @@ use redoubt_plan::scan::ScanColumns;
 pub(crate) struct RowsSample {
     blocks: u64,
     first: u64,
-    /// The step between blocks. It is coprime to `blocks`, so each block is visited once.
+    /// The step from one sampled block to the next. It is coprime to `block_count`, so each block is visited once.
     stride: u64,
     blocks_read: u64,
     /// The number of rows still to return. `None` until the argument has been evaluated.

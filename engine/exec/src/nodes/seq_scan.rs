@@ -13,10 +13,11 @@ use redoubt_error::PgResult;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind, Plan, SlotSet};
 
-/// After decoding this many rows, a scan starts testing conditions on the stored bytes, and continues as long as that
-/// rejects more rows than it passes.
+/// The number of rows that a scan decodes before it starts prefiltering, which tests conditions on the stored bytes of
+/// rows without decoding them. It continues to prefilter as long as that rejects more rows than it passes.
 const TRIAL_ROWS: u64 = 256;
-/// After abandoning those tests, the scan tries them again each time it has decoded this many rows.
+/// The interval, in decoded rows, at which a scan tries again to test conditions on the stored bytes of rows, after it
+/// has stopped because too few were rejected.
 const RETRIAL_ROWS: u64 = 8192;
 
 pub(crate) struct SeqScanState {
@@ -29,7 +30,8 @@ pub(crate) struct SeqScanState {
     sample_seed: Option<u32>,
     rows_sample: Option<Box<RowsSample>>,
     pushdown: Option<Pushdown>,
-    /// The conditions to test on stored bytes, and how many more rows may pass them before they are abandoned.
+    /// The conditions that are tested on the stored bytes of rows before decoding, and how many more rows may pass them
+    /// before the scan stops testing. Each rejected row raises that number by one.
     conditions: Option<(Pushdown, u64)>,
     decoded_rows: u64,
 }

@@ -16,7 +16,7 @@ pub(crate) struct TidScanState {
     tids: Option<Vec<Tid>>,
     next: usize,
     buf: FetchBuf,
-    /// For a TID range scan, the range of ordinals and the heap scan.
+    /// For a TID range scan: the range of TIDs, each packed into a `u64`, and the heap scan.
     range_scan: Option<(Range<u64>, HeapScan)>,
 }
 
@@ -58,7 +58,7 @@ fn ordinal(place: Tid) -> u64 {
     u64::from(place.block) << u16::BITS | u64::from(place.slot)
 }
 
-/// Returns the range of TID ordinals that satisfy all bounds.
+/// Returns the range of TIDs, each packed into a `u64`, that satisfy all of the scan's bounds.
 fn bounds<'a>(x: &mut Exec<'a>, node: &'a TidScan) -> PgResult<Range<u64>> {
     let mut range = 0..u64::MAX;
     for (value, test) in &node.tids {

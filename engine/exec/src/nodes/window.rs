@@ -59,7 +59,7 @@ pub(crate) struct Partition {
 /// The state of an aggregate that moves with the frame.
 struct RunningAggregate {
     state: CallState,
-    /// The range of rows aggregated so far, `from..upto`.
+    /// The first row of the range that has been aggregated so far, `start_row..end_row`.
     from: usize,
     upto: usize,
 }
@@ -153,7 +153,8 @@ impl WindowState {
         Ok(true)
     }
 
-    /// Returns a row's frame, after reading past all rows that its functions need, or to the end of the partition.
+    /// Returns a row's frame. First reads the partition far enough to include all rows that the row's window functions
+    /// need.
     fn read_through_frame<'a>(
         &mut self,
         x: &mut Exec<'a>,

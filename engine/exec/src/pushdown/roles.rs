@@ -8,7 +8,8 @@ use redoubt_plan::aggregate::AggStrategy;
 use redoubt_plan::scan::ScanColumns;
 use redoubt_plan::{NodeId, NodeKind};
 
-/// With more groups than this, few rows of a page share a group, so pushdown does not help.
+/// The largest expected number of groups for which aggregation is pushed down to storage nodes. With more, few rows of
+/// a page share a group, so pushdown does not help.
 const MAX_GROUPS: f64 = 200.0;
 /// The OIDs of `count`, and of `sum` and `avg` of exact numbers.
 const ADDITIVE_AGGREGATES: [Oid; 10] = [2803, 2147, 2100, 2101, 2102, 2103, 2107, 2108, 2109, 2114];
@@ -17,8 +18,8 @@ const MIN_MAX_AGGREGATES: [Oid; 14] =
     [2131, 2132, 2133, 2138, 2142, 2143, 2146, 2115, 2116, 2117, 2122, 2126, 2127, 2130];
 
 impl PushdownTranslator<'_> {
-    /// Returns how the aggregate above a scan uses each column, if it only groups by and aggregates plain columns,
-    /// regardless of order.
+    /// Returns how the aggregate node above a scan uses each column. Returns `None` unless that node only groups by and
+    /// aggregates plain columns, in a way that does not depend on row order.
     pub(super) fn column_roles(&self, id: NodeId, scan: &ScanColumns) -> Option<Vec<FieldRole>> {
         let aggregation = self.plan.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::Aggregate(aggregation) if aggregation.child == id => Some(aggregation),

@@ -149,7 +149,8 @@ impl EventProcessor<'_> {
         self.run_as_owner(key.referenced, snapshot, &text, types, values)
     }
 
-    /// Runs a statement as the owner of a table, up to its first row. The snapshot is taken after the locks.
+    /// Runs a statement as the owner of a table, and returns whether it produces a row. The statement's snapshot is
+    /// taken after its locks have been acquired.
     fn run_as_owner(
         &mut self,
         table: Oid,
@@ -215,7 +216,8 @@ fn referenced_rows_sql(key: &ForeignKey, output: &str, condition: &str) -> Strin
     format!("SELECT {output} FROM {only}{schema}.{name} x WHERE {condition} FOR KEY SHARE OF x")
 }
 
-/// Returns an SQL condition that the matching referenced rows together cover a period. It is NULL if there are none.
+/// Returns an SQL condition that is true if the periods of the matching referenced rows together cover `period`. It is
+/// NULL if no row matches.
 fn period_covered_sql(key: &ForeignKey, period: &str, condition: &str) -> String {
     let output =
         quoted_column(&key.referenced_definition.desc, key.referenced_columns[key.columns.len() - 1]);

@@ -15,8 +15,8 @@ use std::sync::Arc;
 pub struct DeferredEvents {
     queue: EventQueue,
     state: DeferredState,
-    /// Whether a security-restricted operation is running as a table's owner. A trigger deferred now would later run as
-    /// the session's user.
+    /// Whether a security-restricted operation is running as a table's owner. Deferring a trigger is then forbidden,
+    /// because it would later run as the session's user.
     is_restricted: bool,
     /// The number of open subtransactions.
     depth: usize,
@@ -27,7 +27,7 @@ pub struct DeferredEvents {
 /// The state that a rollback to a savepoint restores, in addition to the end of the queue.
 #[derive(Clone, Default)]
 struct DeferredState {
-    /// The sources that have unprocessed events.
+    /// The triggers and indexes that have unprocessed events.
     pending: FxHashMap<EventSource, PendingEvents>,
     modes: ConstraintModes,
 }
@@ -35,7 +35,8 @@ struct DeferredState {
 #[derive(Clone)]
 struct PendingEvents {
     constraint: DeferrableConstraint,
-    /// The table's rules, shared by all of the source's events so that they do not keep other statements' plans alive.
+    /// The table's constraints and triggers. All events of this trigger or index share this one copy, so that they do
+    /// not keep the plans of other statements alive.
     rules: Arc<TableWriteInfo>,
     /// The range of the queue that contains the events.
     range: Range<QueuePosition>,
@@ -150,7 +151,8 @@ impl DeferredEvents {
         Ok(None)
     }
 
-    /// See [`EventQueue::upcoming`].
+    /// Returns the new row values of the next deferred events of a trigger or index, so that their pages can be
+    /// prefetched; see [`EventQueue::values_to_prefetch`].
     pub(super) fn upcoming(
         &mut self,
         source: EventSource,

@@ -14,7 +14,8 @@ use redoubt_txn::{Isolation, LockWait, RowLockMode};
 const USUAL_KEY_BYTES: usize = 64;
 
 impl EventProcessor<'_> {
-    /// Checks that the key of the referencing row at `tid` exists, unless that row version is no longer visible.
+    /// Checks that the referenced table contains the key of the referencing row at `tid`. Does nothing if that row
+    /// version is no longer visible.
     pub(super) fn check_referencing(&mut self, key: &ForeignKey, tid: Tid, values: &[Datum]) -> PgResult<()> {
         let has_null = values.iter().any(Datum::is_null);
         if !has_null && self.find_referenced(key, values)? {

@@ -12,8 +12,8 @@ use redoubt_plan::metadata::TableWriteInfo;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// An event's position in its queue: its index in memory or, past those, the number of in-memory events plus its byte
-/// offset in the file.
+/// An event's position in its queue. For an event in memory, it is the event's index. For one in the file, it is the
+/// number of events in memory plus the event's byte offset in the file.
 pub(super) type QueuePosition = u64;
 
 /// A queue of events. It may grow while it is being read.
@@ -32,7 +32,8 @@ struct SpilledEvents {
     /// The last reader's cursor and its byte offset.
     cursor: (StreamCursor, u64),
     format: RowFormat,
-    /// The source, user and table rules of the events, which records refer to by index.
+    /// The distinct combinations of trigger or index, user, and table information that the events have. Records in the
+    /// file refer to them by index.
     subjects: Vec<((EventSource, Oid), Arc<TableWriteInfo>)>,
     /// The byte ranges that were rolled back, as a map from start to end.
     gaps: BTreeMap<u64, u64>,
@@ -41,11 +42,12 @@ struct SpilledEvents {
     scratch: Vec<u8>,
 }
 
-/// The size of a record's header: the subject's index, the row's two TIDs, and the numbers of old and new values.
+/// The size of the header of an event's record in the file: an index into `event_contexts`, the row's two TIDs, and the
+/// numbers of old and new values.
 const HEADER_BYTES: usize = 20;
 /// The size of the length prefix that a stream puts before each record.
 const LENGTH_BYTES: u64 = 4;
-/// The value count that means "no values".
+/// The value count that is stored for an event that has no old row, or no new row.
 const NO_VALUES: u16 = u16::MAX;
 
 impl EventQueue {

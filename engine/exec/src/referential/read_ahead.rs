@@ -10,14 +10,16 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_txn::LockMode;
 
-/// The maximum number of queued events examined for each check to prefetch.
+/// The maximum number of queued events that are examined in order to find each foreign key check whose pages are
+/// prefetched.
 const EVENTS_PER_CHECK: usize = 16;
 
 /// For each trigger, its read-ahead window and the queue position at which that ends.
 pub(super) type ReadAheadWindows = rustc_hash::FxHashMap<EventSource, (ReadAhead, QueuePosition)>;
 
 impl EventQueue {
-    /// Returns the new values of a source's next events, starting at `position`, unless they have been returned before.
+    /// Returns the new row values of the next events of a trigger or index, starting at `position`, so that their pages
+    /// can be prefetched. Events that an earlier call returned are not returned again.
     pub(super) fn upcoming(
         &mut self,
         source: EventSource,
@@ -44,8 +46,9 @@ impl EventQueue {
 }
 
 impl EventProcessor<'_> {
-    /// Processes an event, and reads ahead if it missed the cache. `position` is where the statement's queue continues,
-    /// or `None` for the transaction's queue.
+    /// Processes an event and, if it missed the buffer cache, prefetches pages for the following events. `position` is
+    /// that of the next event in the statement's queue, or `None` if the event came from the transaction's deferred
+    /// queue.
     pub(super) fn fire_and_read_ahead(
         &mut self,
         event: &RowEvent,

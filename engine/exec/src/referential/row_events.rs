@@ -20,7 +20,7 @@ pub(crate) enum RowChangeKind {
     Updated { tid: Tid, old_tid: Tid, old_xmin: Xid },
     /// The row at this TID was deleted.
     Deleted(Tid),
-    /// The row was moved from this partition to another. A call to [`row_moved`] follows.
+    /// The row was moved from this partition to another. A call to [`record_row_move`] follows.
     MovedAway(Tid),
 }
 
@@ -76,8 +76,9 @@ pub(crate) fn row_changed(x: &mut Exec<'_>, node: &ModifyTable, change: RowChang
     Ok(())
 }
 
-/// Queues the events for a row that has left the partition `from`. For foreign keys that reference `root`, the table
-/// named in the statement, this is an update, or a delete if a trigger prevented the insertion.
+/// Queues the events for a row that has been moved out of the partition `from`. Foreign keys that reference `root`, the
+/// table named in the statement, treat the move as an update, or as a delete if a trigger prevented the insertion into
+/// the new partition.
 pub(crate) fn row_moved(
     x: &mut Exec<'_>,
     root: &ModifyTable,
@@ -105,7 +106,8 @@ pub(crate) fn row_moved(
     Ok(())
 }
 
-/// Fails if a foreign key references a table between `root` and `leaf`, since its action would never run.
+/// Fails if a foreign key references an intermediate partitioned table between `root` and `leaf`, since its action
+/// would never run for a moved row.
 fn check_no_intermediate_reference(
     x: &Exec<'_>,
     root: &TableWriteInfo,
@@ -142,7 +144,8 @@ fn queue_trigger_event(
     x.queue_event(RowEvent { rules: rules.clone(), source, user, tids, old, new })
 }
 
-/// Returns the key that a referencing row must be checked for, unless it is unchanged or exempt because of NULLs.
+/// Returns the foreign key values of a changed referencing row, which must be checked against the referenced table.
+/// Returns `None` if they are unchanged, or exempt because of NULLs.
 fn referencing_event_values(
     key: &ForeignKey,
     old: Option<&[Datum]>,
@@ -164,7 +167,8 @@ fn referencing_event_values(
     Ok(Some((None, Some(select_columns(new, columns).cloned().collect()))))
 }
 
-/// Returns the key that a referenced row no longer has, if any. A key with a NULL cannot be referenced.
+/// Returns the key values for the event of a deleted or updated referenced row, if the row no longer has its old key.
+/// Returns `None` for an old key with a NULL, which cannot be referenced.
 fn referenced_event_values(
     key: &ForeignKey,
     old: Option<&[Datum]>,
@@ -197,7 +201,8 @@ fn same_values(desc: &TupleDesc, columns: &[i16], old: &[Datum], new: &[Datum]) 
     })
 }
 
-/// Whether equal columns also have the same representation. A change from 1.0 to 1.00 cascades.
+/// Whether columns that compare as equal also have the same binary representation. A change from 1.0 to 1.00, for
+/// example, must still cascade.
 fn are_binary_equal(columns: &[i16], old: &[Datum], new: &[Datum]) -> PgResult<bool> {
     let stored = |datum: &Datum| {
         let mut bytes = Vec::new();

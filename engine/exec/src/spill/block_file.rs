@@ -119,7 +119,7 @@ impl RecordStream {
     /// written soon.
     ///
     /// # Errors
-    /// The same as [`RecordStream::put`].
+    /// The same as [`RecordStream::append_record`].
     pub(crate) fn seal(&mut self, file: &mut BlockFile) -> PgResult<()> {
         if !self.tail.is_empty() {
             self.blocks.push(file.write(&self.tail)?);
@@ -134,7 +134,7 @@ impl RecordStream {
 pub(crate) struct StreamCursor {
     /// The byte offset of the next record.
     offset: u64,
-    /// The index of the block that is currently loaded, and its contents.
+    /// The index, within the stream, of the block that is currently loaded in `block`.
     loaded: Option<usize>,
     block: Vec<u8>,
     record: Vec<u8>,

@@ -16,7 +16,7 @@ const MERGE_ORDER: (usize, usize) = (6, 500);
 
 /// An item that can be sorted externally, which requires serialising it to a temporary file.
 pub trait Sortable: Sized {
-    /// The state shared between writing and reading.
+    /// The state that an item's serialisation and deserialisation share, such as its record descriptors.
     type Format: Default;
 
     /// Appends the serialised item to `out`.
@@ -197,7 +197,7 @@ impl<T: Sortable> ExternalSort<T> {
         self.reservation.set(0)
     }
 
-    /// Merges all runs, `order` at a time.
+    /// Merges all runs, `fan_in` at a time.
     fn merge_pass(
         &mut self,
         order: usize,
@@ -282,7 +282,7 @@ pub(crate) struct TopNHeap<T> {
 }
 
 impl<T: Sortable> TopNHeap<T> {
-    /// Builds the heap from a sort that has at least `wanted` items in memory.
+    /// Builds a heap of the first `count` items from a sort, which must have at least that many in memory.
     pub(crate) fn from_sort(
         sort: &mut ExternalSort<T>,
         wanted: usize,

@@ -12,10 +12,11 @@ const BUCKET_ENTRIES: u8 = 64;
 /// The file doubles in size when its buckets have this many entries on average.
 const MAX_MEAN_ENTRIES: usize = 48;
 const BUCKET_BYTES: usize = BUCKET_ENTRIES as usize * size_of::<HashFileEntry>();
-/// Multiplying by this odd number lets every bit of a hash affect the high ones.
+/// An odd number by which hashes are multiplied, so that every bit of a hash affects the high bits, which select the
+/// bucket.
 const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A mixed hash and a row number, both big-endian.
+/// An entry of the file: a hash multiplied by [`HASH_MULTIPLIER`], and a row number, both big-endian.
 type HashFileEntry = [[u8; 8]; 2];
 
 pub(super) struct HashFile {

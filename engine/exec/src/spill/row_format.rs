@@ -149,7 +149,8 @@ impl RowFormat {
     }
 }
 
-/// Whether the table format could lose information about an array element.
+/// Whether an array element must be written in the spill file's own encoding, because the encoding used in tables could
+/// lose information about it.
 fn needs_own_format(element: &Datum) -> bool {
     matches!(element, Datum::Record(_) | Datum::Array(_) | Datum::Void)
 }

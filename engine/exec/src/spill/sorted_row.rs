@@ -12,8 +12,8 @@ use redoubt_plan::Slot;
 /// A row being sorted. All rows of one sort have the same width.
 #[derive(Clone)]
 pub(crate) struct SortedRow {
-    /// The prefix of the normalised sort key. It is not written to files; rows read from files are compared only with
-    /// each other.
+    /// The prefix of the normalised sort key, which speeds up comparisons. It is not written to files. That is safe
+    /// because rows read from files are compared only with each other.
     pub prefix: Prefix,
     pub values: Box<[Datum]>,
 }

@@ -6,7 +6,8 @@ use super::work::WorkLimits;
 use redoubt_error::PgResult;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Up to this many results of a session get their own file, whose space is freed as soon as the result is dropped.
+/// The maximum number of files for a session's stored results. Until it is reached, each result gets its own file,
+/// whose space is freed as soon as the result is dropped.
 const MAX_RESULT_FILES: usize = 8;
 
 /// A temporary file used by one or more tuple stores.
@@ -41,8 +42,8 @@ impl StoreFile {
         Ok(file)
     }
 
-    /// Locks the file, ignoring poisoning. Only the session's own thread takes the lock, so nothing reads on after a
-    /// panic.
+    /// Locks the file, ignoring poisoning. That is safe because only the session's own thread takes the lock, and it
+    /// does not use the file again after a panic.
     pub(super) fn lock(&self) -> MutexGuard<'_, BlockFile> {
         self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
     }

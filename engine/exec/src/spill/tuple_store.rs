@@ -16,11 +16,12 @@ use redoubt_functions::{Datum, Rows};
 use redoubt_plan::Slot;
 use std::sync::Arc;
 
-/// The in-memory size of the rows in one run.
+/// The in-memory size of the rows in one run, which is the unit in which spilled rows are written and read.
 const RUN_BYTES: usize = 32 << 10;
-/// The number of runs cached in memory for reading.
+/// The number of runs (groups of spilled rows) that are cached in memory for reading.
 const MAX_CACHED_RUNS: usize = 4;
-/// A run larger than this, which is a single row, is cached only until another run is read.
+/// The size above which a run (a group of spilled rows) is cached only until another run is read. Such a run consists
+/// of a single large row.
 const LARGE_RUN_BYTES: usize = 1 << 20;
 
 /// A store of rows of equal width. A default store takes its width and memory limit from the first insertion.
@@ -28,7 +29,7 @@ const LARGE_RUN_BYTES: usize = 1 << 20;
 pub struct TupleStore {
     width: usize,
     rows: usize,
-    /// The values of the rows that are in memory, starting with row `first_in_memory`.
+    /// The values of the rows that are in memory, starting with row `first_row_in_memory`.
     values: Vec<Datum>,
     first_in_memory: usize,
     reservation: Option<Reservation>,
@@ -229,7 +230,7 @@ impl TupleStore {
         Box::new((0..self.rows).map(move |row| self.row(row).map(&mut value)))
     }
 
-    /// Like `into_set`, for rows with a single value.
+    /// Like `into_result_set`, for rows with a single value.
     pub fn into_values(self) -> Rows {
         match self.spilled {
             None => Box::new(self.values.into_iter().map(Ok)),
@@ -351,7 +352,8 @@ mod tests {
         }
     }
 
-    /// This is a single test because the files are named by process ID, so parallel tests would collide.
+    /// Tests spilling, truncation and failed writes. They are in one test because the files are named by process ID, so
+    /// parallel tests would collide.
     #[test]
     fn rows_survive_spilling_truncation_and_failed_writes() {
         let (work, mut store) = (work(), TupleStore::default());

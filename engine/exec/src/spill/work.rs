@@ -21,7 +21,7 @@ pub struct WorkSpace {
 }
 
 impl WorkSpace {
-    /// Creates an empty space. Temporary files are created in `directory`, with `owner` in their names.
+    /// Creates an empty space. Temporary files are created in `directory`, with `owner_id` in their names.
     pub fn new(directory: PathBuf, owner: i32) -> WorkSpace {
         let files = SessionTempFiles { directory, owner, ..SessionTempFiles::default() };
         WorkSpace { account: Arc::default(), files: Arc::new(files) }
@@ -142,7 +142,8 @@ impl WorkLimits {
 #[derive(Debug, Default)]
 pub struct WorkMemoryAccount {
     used: AtomicI64,
-    /// The part used by tuple stores. They can spill, so it does not count against the limit.
+    /// The part of the used memory that belongs to tuple stores. They can spill, so it does not count against the
+    /// limit.
     spillable: AtomicI64,
     peak: AtomicI64,
 }
@@ -269,7 +270,8 @@ struct SessionTempFiles {
     owner: i32,
     next_number: AtomicU64,
     bytes: AtomicU64,
-    /// The size of the files that count against [`WorkLimits::result_file_bytes`] instead.
+    /// The total size of the files of stored results, which count against [`WorkLimits::result_file_bytes`] instead of
+    /// `temp_file_limit`.
     result_bytes: AtomicU64,
     results: ResultFiles,
     removed: Mutex<RemovedFiles>,
@@ -289,7 +291,7 @@ impl SessionTempFiles {
 #[derive(Debug, Default)]
 struct RemovedFiles {
     min_bytes: Option<u64>,
-    /// The number and size of each file.
+    /// The file number and size of each removed file that has not been logged yet.
     unlogged: Vec<(u64, u64)>,
 }
 
@@ -336,7 +338,7 @@ impl TempFile {
         self.bytes
     }
 
-    /// Accounts for `bytes` more, before they are written.
+    /// Counts `bytes` more towards the file's size and the session's limit. Call this before writing them.
     ///
     /// # Errors
     /// `53400` if the session's files would exceed their limit.

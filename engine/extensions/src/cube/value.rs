@@ -2,8 +2,8 @@
 //!
 //! A value's key sorts by the lower bounds, then the upper bounds, then the number of dimensions, which is its last
 //! byte. The key lists the lower bounds that are not 0, then the upper bounds that differ from the lower bound. Each
-//! entry is one byte for the dimension and eight for the value, and `END` terminates each list. If the key does not
-//! reproduce the corners exactly as they were entered, they are stored after it.
+//! entry is one byte for the dimension and eight for the value, and `BOUND_LIST_TERMINATOR` ends each list. If the key
+//! does not reproduce the corners exactly as they were entered, they are stored after it.
 
 use crate::calls::corrupt_value_error;
 use redoubt_error::{PgError, PgResult, code};
@@ -11,9 +11,9 @@ use redoubt_functions::extension::{BinaryReader, FromDatum, IntoDatum};
 use redoubt_functions::{Datum, Env};
 
 pub(super) const MAX_DIMENSIONS: usize = 100;
-/// The byte that terminates a list of bounds in a key. An entry starts with its dimension number if the bound is below
-/// the default for an omitted entry, and with the complement of that number if it is above. This byte sorts between the
-/// two.
+/// The byte that terminates a list of bounds in a cube's sort key, which omits bounds that have a default value. An
+/// entry starts with its dimension number if its bound is below that default, and with the complement of the number if
+/// it is above. This byte sorts between those two cases.
 const END: u8 = 128;
 /// The `sortable_bits` encoding of 0.
 const ZERO: u64 = 1 << 63;
@@ -54,7 +54,8 @@ pub(super) fn greater(a: f64, b: f64) -> f64 {
     if a > b { a } else { b }
 }
 
-/// As in PostgreSQL, NaN contains, overlaps and touches everything.
+/// Comparisons of the ranges that cubes cover in one dimension. As in PostgreSQL, NaN contains, overlaps and touches
+/// everything.
 impl Side {
     pub(super) fn low(self) -> f64 {
         lesser(self.0, self.1)

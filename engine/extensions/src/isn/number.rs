@@ -38,7 +38,7 @@ impl Kind {
 pub(super) struct Number {
     /// The twelve digits before the check digit.
     pub body: i64,
-    /// False if the number was entered with a wrong check digit or with a trailing `!`.
+    /// Whether the number is valid. False if it was entered with a wrong check digit or with a trailing `!`.
     pub is_valid: bool,
 }
 
@@ -153,7 +153,8 @@ impl Number {
     }
 }
 
-/// Splits a number into its format (which is determined by its length), its body and its check digit.
+/// Splits a number into its format (which is determined by its length), the digits before its check digit, and its
+/// check digit.
 fn split_number(symbols: &str) -> Option<(Kind, i64, char)> {
     let mut rest = symbols.chars();
     let (check, digits) = (rest.next_back()?, rest.as_str());

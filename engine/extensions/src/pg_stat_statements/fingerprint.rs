@@ -19,8 +19,8 @@ pub(super) struct Fingerprint<'a> {
 }
 
 impl<'a> Fingerprint<'a> {
-    /// Computes the fingerprint of `text`, or `None` if it contains no statement. A comment on the other side of a
-    /// semicolon belongs to another statement.
+    /// Computes the fingerprint of `text`, or `None` if it contains no statement. A comment that is separated from the
+    /// statement by a semicolon is not part of it.
     pub(super) fn from_text(text: &'a str) -> Option<Self> {
         let lexed = lex(text);
         let mut ranges = Vec::from_iter(lexed.tokens.iter().map(|token| byte_range(token.span)));

@@ -8,10 +8,11 @@ use std::ops::Range;
 const QUERY_STARTS: [&str; 9] =
     ["select", "values", "table", "with", "insert", "update", "delete", "merge", "("];
 const SET_OPERATIONS: [&str; 3] = ["union", "intersect", "except"];
-/// Reserved words that end a list of output columns or of sort or grouping keys. The set operations also do.
+/// Reserved words that end a list of output columns or of sort or grouping keys. UNION, INTERSECT and EXCEPT, which are
+/// listed separately, have the same effect.
 const CLAUSES: [&str; 12] =
     ["from", "where", "group", "having", "window", "order", "limit", "offset", "fetch", "for", "on", "into"];
-/// Numbers in parentheses after one of these words are a length or a precision.
+/// The type names after which numbers in parentheses are a length or a precision, not constants.
 const TYPES_WITH_MODIFIERS: [&str; 22] = [
     "bit",
     "bpchar",
@@ -69,7 +70,8 @@ const KEYWORDS_BEFORE_OPERAND: [&str; 22] = [
 pub(super) enum TokenRole {
     /// The token is displayed and is part of the fingerprint.
     Plain,
-    /// Like `Plain`, but the token may look like a constant: it is part of a type, or a column position.
+    /// The token may look like a constant, but it is part of a type or is a column position. It is therefore displayed
+    /// and is part of the fingerprint.
     Fixed,
     /// The token is displayed but is not part of the fingerprint.
     Noise,
@@ -404,8 +406,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Marks the name of a savepoint, prepared transaction or prepared statement as a constant, and optional keywords
-    /// as noise.
+    /// Marks the name of a savepoint, prepared transaction or prepared statement as a constant, and excludes optional
+    /// keywords from the fingerprint.
     fn mark_name(&mut self) {
         let last = self.all.len() - 1;
         let has_name = match self.is_any(0, &["begin", "commit", "rollback"]) {

@@ -16,7 +16,8 @@ use std::sync::LazyLock;
 /// The strategy number of `<->`, which compares whole texts. The other distances compare with part of a text and ignore
 /// the rest.
 const WHOLE_DISTANCE: i16 = DISTANCE_STRATEGY + 1;
-/// The longest signature that gets a count byte. A longer one may already fill its index entry.
+/// The longest signature after which an index key also stores a trigram count. A longer signature may already fill its
+/// index entry.
 const MAX_SIGNATURE_BYTES: usize = 512;
 
 pub(super) static CLASS: CountedSignatureClass = CountedSignatureClass { signature_bytes: 128 };
@@ -85,8 +86,9 @@ impl GistClass for CountedSignatureClass {
         true
     }
 
-    /// Returns a lower bound on the distance, by assuming that a text shares every trigram that the signature allows
-    /// and has as few other trigrams as the count allows.
+    /// Returns a lower bound on the distance from the query to any text under an index key. It assumes that the text
+    /// shares every trigram that the key's signature allows, and has as few other trigrams as the key's trigram count
+    /// allows.
     fn min_distance(&self, key: &[u8], query: &[u8]) -> f64 {
         let ((signature, count), (terms, sought)) = (self.split(key), split_query(query));
         let missing_share = TRIGRAMS.min_distance(signature, terms);

@@ -66,14 +66,14 @@ pub(super) fn dense_sum<T: Copy>(name: &str, a: &[T], b: &[T], term: impl Fn(T, 
     Ok(lanes.into_iter().chain(a_rest.iter().zip(b_rest).map(|(a, b)| term(*a, *b))).sum::<f32>().into())
 }
 
-/// A `vector` as it is stored in an index.
+/// Distance computation for a `vector` in the form in which an index stores it.
 impl Components for [[u8; 4]] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         dense_sum("vector", self, other, |a, b| term(f32::from_le_bytes(a), f32::from_le_bytes(b)))
     }
 }
 
-/// A `halfvec` as it is stored in an index.
+/// Distance computation for a `halfvec` in the form in which an index stores it.
 impl Components for [[u8; 2]] {
     fn sum(&self, other: &Self, term: impl Fn(f32, f32) -> f32) -> PgResult<f64> {
         let number = |bytes| half::to_f32(u16::from_le_bytes(bytes));

@@ -4,7 +4,8 @@
 pub(super) const OVERFLOW: f32 = 65520.0;
 const MAX: f32 = 65504.0;
 const SIGN: u16 = 1 << 15;
-/// The count of subnormal magnitudes. They are the multiples of `STEP` below `SUBNORMALS * STEP`.
+/// The number of subnormal half-precision magnitudes. They are the multiples of `SUBNORMAL_STEP` below
+/// `SUBNORMAL_COUNT * SUBNORMAL_STEP`.
 const SUBNORMALS: u16 = 1 << 10;
 const STEP: f32 = 1.0 / (1 << 24) as f32;
 /// How many more fraction bits an `f32` has than a half-precision number.
@@ -36,7 +37,7 @@ pub(super) fn to_f32(bits: u16) -> f32 {
     f32::from_bits(wide | (u32::from(bits & SIGN) << 16))
 }
 
-/// Like `to_f32`, but also handles infinity and NaN, which clients may send.
+/// Converts any half-precision number to `f32`, including infinity and NaN, which clients may send.
 pub(super) fn any_to_f32(bits: u16) -> f32 {
     const INFINITY: u16 = 0x7c00;
     match bits & !SIGN {

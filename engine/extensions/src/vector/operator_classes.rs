@@ -42,8 +42,8 @@ static SPARSEVEC_FORMAT: VectorFormat = VectorFormat {
     coordinates: None,
 };
 
-/// The index format of bit strings. As coordinates, bits map to -1 and 1, so that the sign of a mean gives the majority
-/// bit.
+/// The index format of bit strings. When an index treats a bit string as a vector, its bits become -1 and 1, so that
+/// the sign of a mean gives the majority bit.
 static BIT_FORMAT: VectorFormat = VectorFormat {
     encode: |value| Bits::from_datum(value).map(encode_bits),
     max_dimensions: 64000,

@@ -23,7 +23,7 @@ const MAX_INDEXED_ELEMENTS: usize = 1000;
 
 type Item = [u8; 8];
 
-/// A sparse vector, represented by the items of its key.
+/// A sparse vector, in its stored encoding: eight bytes for each nonzero component, followed by a terminator.
 pub(super) struct Sparse(Vec<Item>);
 
 impl Sparse {
@@ -88,7 +88,8 @@ impl Sparse {
     }
 }
 
-/// Decodes an item into its index and value. The terminator decodes as a 0 just past the last dimension.
+/// Decodes one stored element of a sparse vector into its index and value. The terminator decodes as a 0 just past the
+/// last dimension.
 fn decode_item(item: &Item) -> (u32, f32) {
     let item = u64::from_be_bytes(*item);
     let place = (item >> 32) as u32;

@@ -178,7 +178,7 @@ fn mode(ctx: &CallContext<'_>, state: &AggState, _: &[Datum]) -> PgResult<Datum>
     Ok(best.map_or(Datum::Null, |(_, value)| value.clone()))
 }
 
-/// A percentile's fraction, or `None` for NULL.
+/// Reads the fraction argument of a percentile function. Returns `None` for NULL.
 fn fraction(datum: Option<&Datum>) -> PgResult<Option<f64>> {
     let fraction = match datum {
         Some(Datum::Float8(value)) => *value,

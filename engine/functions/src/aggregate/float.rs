@@ -258,7 +258,7 @@ fn nullable(value: Option<f64>) -> Datum {
     value.map_or(Datum::Null, Datum::Float8)
 }
 
-/// Defines a final function and its form for direct calls on an array.
+/// Defines an aggregate's final function, and a second function for SQL calls that pass the state directly as an array.
 macro_rules! moment_finals {
     ($($symbol:literal $name:ident $called:ident = |$m:ident| $body:expr;)*) => {
         $(

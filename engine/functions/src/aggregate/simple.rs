@@ -8,7 +8,7 @@ use crate::numeric::Numeric;
 use crate::{ArrayValue, CallContext, Datum, types};
 use redoubt_error::{PgError, PgResult};
 
-/// `count(*)` and `count(x)`: an `int8` that starts at 0.
+/// Transition function of `count(*)` and `count(x)`. The state is an `int8` that starts at 0.
 fn count(_: &CallContext<'_>, state: &mut AggState, _: &[Datum]) -> PgResult<()> {
     let AggState::Value(Datum::Int8(count)) = state else { return Err(bad_state("int8inc")) };
     *count = count.checked_add(1).ok_or_else(|| out_of_range("bigint"))?;
@@ -36,7 +36,8 @@ fn small_int(args: &[Datum]) -> PgResult<Option<i64>> {
     }
 }
 
-/// `sum(int2)` and `sum(int4)`: NULL until the first value; 64 bits are enough for 2^32 rows.
+/// Transition function of `sum(int2)` and `sum(int4)`. The state is NULL until the first value, and then a 64-bit sum,
+/// which is enough for 2^32 rows.
 fn sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgResult<()> {
     let Some(value) = small_int(args)? else { return Ok(()) };
     match state {
@@ -145,7 +146,8 @@ fn float8_sum(_: &CallContext<'_>, state: &mut AggState, args: &[Datum]) -> PgRe
     }
 }
 
-/// Moving `bool_and` and `bool_or`: how many values there are, and how many are true.
+/// The state of `bool_and` and `bool_or` over a moving window frame: the number of values, and how many of them are
+/// true.
 #[derive(Clone, Copy, Default)]
 struct BoolCounts {
     all: i64,

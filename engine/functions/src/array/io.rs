@@ -148,7 +148,7 @@ fn c_atoi(text: &str) -> i32 {
     (if negative { magnitude.wrapping_neg() } else { magnitude }) as i32
 }
 
-/// The byte range of one element in the parser's `texts` buffer, up to its last significant character.
+/// The byte range of one element in the parser's `element_texts` buffer, up to its last significant character.
 #[derive(Default)]
 struct ElementSpan {
     start: usize,
@@ -178,19 +178,20 @@ enum State {
     AfterLevelDelimiter,
 }
 
-/// Reads the braces of an array literal.
+/// A parser for the part of an array literal that is enclosed in braces.
 struct Parser<'a> {
     body: &'a str,
     delim: char,
     state: State,
-    /// Elements or sub-arrays seen so far in each open level.
+    /// For each open level of braces, the number of elements or sub-arrays parsed so far.
     counts: Vec<i32>,
-    /// The length that each level must have, once one of its arrays is complete.
+    /// For each nesting level, the length that its sub-arrays must have. It is known once the level's first sub-array
+    /// is complete.
     lengths: Vec<Option<i32>>,
     items: Vec<ElementSpan>,
     item: ElementSpan,
     texts: String,
-    /// The depth at which elements appear.
+    /// The brace nesting depth at which elements, rather than sub-arrays, appear.
     leaf_depth: Option<usize>,
 }
 

@@ -111,8 +111,8 @@ fn incompatible(detail: String) -> PgError {
     subscript_error("cannot concatenate incompatible arrays").detail(detail)
 }
 
-/// `array || array`: along the first dimension; an array of one dimension less counts as one
-/// element of the other.
+/// Implements `array || array`, which concatenates along the first dimension. If one array has one dimension fewer, it
+/// is added as a single element of the other.
 fn concat(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let [a, b] = args else { return Err(PgError::internal("array_cat takes two arguments")) };
     let (left, right) = match (a, b) {
@@ -426,7 +426,7 @@ fn assign_slice_of_empty(
     ArrayValue::with_dims(elem_type, &dims, values.to_vec())
 }
 
-/// The argument types of a function, as a list for messages.
+/// Formats a function's argument types as a list for use in messages.
 fn oidvector_types(ctx: &CallContext<'_>, oids: &ArrayValue) -> PgResult<String> {
     let names = oids.elems.iter().map(|oid| ctx.env.type_name(oid.as_oid()?, -1));
     Ok(names.collect::<PgResult<Vec<_>>>()?.join(", "))

@@ -18,7 +18,7 @@ fn unknown_encoding(name: &str) -> PgError {
     invalid(format!("unrecognized encoding: \"{name}\""))
 }
 
-/// `encode(bytea, text)`.
+/// Implements the SQL function `encode(bytea, text)`.
 ///
 /// # Errors
 /// `22023` for an unknown encoding.
@@ -36,7 +36,7 @@ pub(crate) fn encode(bytes: &[u8], encoding: &str) -> PgResult<String> {
     crate::io::into_string(out)
 }
 
-/// `decode(text, text)`.
+/// Implements the SQL function `decode(text, text)`.
 ///
 /// # Errors
 /// `22023` for an unknown encoding or malformed data, `22P02` for malformed escapes.

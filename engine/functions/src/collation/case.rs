@@ -4,7 +4,7 @@ use super::Collation;
 use crate::text::unicode::CtypeRules;
 
 impl Collation {
-    /// `casefold`. With the provider `libc` it is the same as lower-casing.
+    /// Implements `casefold`. With the provider `libc` it is the same as lower-casing.
     pub(crate) fn fold(self, text: &str) -> String {
         if self.can_use_ascii_case(text) || !self.full_case && !self.is_builtin {
             return self.lower(text);

@@ -13,7 +13,7 @@ use std::sync::{LazyLock, OnceLock};
 pub enum Version {
     /// ICU's order. Up to storage format 6, all linguistic collations used it.
     Icu,
-    /// ICU's order, applied to `citext` and `jsonb` too. New databases with the ICU provider use it.
+    /// ICU's order, applied to `citext` and `jsonb` as well as to text. New databases with the ICU provider use it.
     IcuAllTypes,
     /// The order of glibc before 2.28.
     Glibc226,

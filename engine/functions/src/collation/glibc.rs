@@ -27,18 +27,20 @@ pub(super) enum Release {
     V2_28,
 }
 
-/// Ends the first level.
+/// The byte that ends a sort key's first level, which holds the weights of the letters.
 const END_OF_LETTERS: u8 = 0x01;
-/// The weight of no accent, and of lower case.
+/// The most common weight in a sort key: that of an unaccented letter on the accent level, and of lower case on the
+/// case level.
 const COMMON: u8 = 0;
 /// The longest run of common weights that one byte can encode.
 const MAX_RUN: u8 = 32;
-/// This value plus the run's length encodes a run before a lower weight or the end of the level. Lower weights start
-/// with a byte below this.
+/// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a lower weight, or
+/// by the end of the level, is written as this value plus its length. Lower weights start with a byte below this value.
 const RUN_BEFORE_LOWER: u8 = 0x60;
-/// Encodes [`MAX_RUN`] common weights of a run that continues.
+/// The sort key byte that stands for [`MAX_RUN_LENGTH`] common weights, when more common weights follow.
 const RUN_CONTINUED: u8 = RUN_BEFORE_LOWER + MAX_RUN + 1;
-/// This value minus the run's length encodes a run before a higher weight. Higher weights start with a byte above this.
+/// The base byte for run-length encoding in sort keys. A run of common weights that is followed by a higher weight is
+/// written as this value minus its length. Higher weights start with a byte above this value.
 const RUN_BEFORE_HIGHER: u8 = RUN_CONTINUED + MAX_RUN + 1;
 const FIRST_ACCENT: u8 = 0xB0;
 /// The fourth-level weight of a letter that the first three levels do not identify.
@@ -46,7 +48,7 @@ const VARIANT: u8 = 0xFE;
 /// The fourth-level placeholder for an element that has no weight at that level but still occupies a position.
 const UNWEIGHTED: u8 = 0xFF;
 
-/// Writes one level.
+/// Writes one level of a sort key, run-length encoding the most common weight.
 struct LevelWriter<'a> {
     key: &'a mut Vec<u8>,
     /// The number of common weights that have not been written yet.
@@ -86,7 +88,7 @@ impl LevelWriter<'_> {
         }
     }
 
-    /// Ends a level that has no lower weights.
+    /// Writes the pending run of common weights to end a level. The level must contain no weight below the common one.
     fn end(&mut self) {
         let run = self.take_run();
         self.key.push(RUN_BEFORE_LOWER + run);
@@ -177,8 +179,9 @@ impl Table {
     }
 }
 
-/// Writes the second level. glibc reads each run of backward elements from its end. It has two bugs there, reproduced
-/// here because they decide the order of ordinary strings such as `1-2a` and `12a`.
+/// Writes the second level of a sort key, which holds the accents. Where consecutive elements have their accents
+/// compared backwards, glibc reads them from last to first. It has two bugs there, reproduced here because they decide
+/// the order of ordinary strings such as `1-2a` and `12a`.
 fn write_accents(elements: &[&Element], level: &mut LevelWriter<'_>) {
     // The start of the run as glibc tracks it. glibc does not advance it past forward elements without accents.
     let (mut believed_start, mut start) = (0, 0);

@@ -20,7 +20,8 @@ const TEXT_ONLY_SUFFIX: &str = "@text";
 /// collator's name, a colon and that name. The letter is `d` for a deterministic collator, `n` for a nondeterministic
 /// one, and `c` for code point order.
 const FIELDS_SUFFIX: &str = "@fields";
-/// Limits the recursion when a corrupted collator name is parsed.
+/// The maximum number of per-field collator lists nested in a collator's name. It limits the recursion when a corrupted
+/// name is parsed.
 const MAX_ROWS_IN_NAME: usize = 1000;
 
 /// The collators created so far, by locale name. Each is small: a few references into tables compiled into the binary.

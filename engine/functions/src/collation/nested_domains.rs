@@ -1,6 +1,6 @@
-//! Comparison of *loose domains* inside arrays and rows. A loose domain is a domain over `bpchar`, where trailing
-//! spaces are insignificant, or over `oidvector`, where array bounds are. An element or field carries only the domain's
-//! OID, so recognizing one needs a catalog lookup. Domains over `char(n)` need no special handling, because their
+//! Comparison of domains over `bpchar` or `oidvector` inside arrays and rows. Trailing spaces are insignificant in
+//! `bpchar`, and array bounds are insignificant in `oidvector`. An element or field carries only the domain's OID, so
+//! recognizing such a domain needs a catalog lookup. Domains over `char(n)` need no special handling, because their
 //! values all have the same length.
 
 use super::ValueOrder;
@@ -17,14 +17,15 @@ impl ValueOrder {
         Ok(if is_bpchar { ValueOrder { type_oid: types::BPCHAR, ..self } } else { self })
     }
 
-    /// Whether this array is a value of a domain over `oidvector`.
+    /// Whether comparisons ignore this array's bounds, which they do if it is a value of a domain over `oidvector`.
     pub(super) fn ignores_bounds(self, env: &dyn Env, array: &ArrayValue) -> PgResult<bool> {
         Ok(array.elem_type == types::OID && is_loose_domain(env, self.type_oid)?)
     }
 }
 
-/// Whether a type has an element or field whose type is a loose domain. Search keys and partition bounds are compared
-/// without the catalog, so they would treat some equal values of such a type as different.
+/// Whether a type has an element or field whose type is a domain over `bpchar` or `oidvector`. Recognizing such a
+/// domain needs the catalog. Search keys and partition bounds are compared without the catalog, so they would treat
+/// some equal values of the type as different.
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.
@@ -44,8 +45,8 @@ pub fn contains_loose_domain(env: &dyn Env, type_oid: Oid) -> PgResult<bool> {
     }
 }
 
-/// Normalizes a value for use as a B-tree key, by removing insignificant trailing spaces and array bounds from its
-/// loose-domain elements and fields.
+/// Normalizes a value for use as a B-tree key. Removes the insignificant trailing spaces and array bounds from elements
+/// and fields whose type is a domain over `bpchar` or `oidvector`.
 ///
 /// # Errors
 /// Fails if the catalog cannot be read.

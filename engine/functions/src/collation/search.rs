@@ -1,6 +1,6 @@
-//! Substrings and LIKE under nondeterministic collations.
+//! Substring search and LIKE under nondeterministic collations.
 //!
-//! Equal strings may differ in length there, so every substring has to be tried.
+//! Under such a collation, equal strings may differ in length, so every substring has to be tried.
 
 use super::{Collator, check_deterministic, for_equality};
 use crate::CallContext;

@@ -9,7 +9,7 @@ pub(crate) const UNIX_EPOCH_JDATE: i32 = 2_440_588;
 /// One past the last Julian day that `date` can hold, 5874898-01-01.
 pub(crate) const DATE_END_JULIAN: i32 = 2_147_483_494;
 
-/// Microseconds in common units.
+/// Microseconds in a second.
 pub(crate) const USECS_PER_SEC: i64 = 1_000_000;
 pub(crate) const USECS_PER_MINUTE: i64 = 60 * USECS_PER_SEC;
 pub(crate) const USECS_PER_HOUR: i64 = 60 * USECS_PER_MINUTE;
@@ -110,7 +110,7 @@ pub(crate) fn days_in_month(year: i32, month: i32) -> i32 {
     }
 }
 
-/// Day of the week of a Julian day, Sunday 0.
+/// Returns the day of the week of a Julian day, where Sunday is 0.
 pub(crate) fn day_of_week(julian: i32) -> i32 {
     (julian + 1).rem_euclid(7)
 }

@@ -35,13 +35,13 @@ pub(crate) fn date_as_timestamp(days: i32) -> i64 {
     }
 }
 
-/// True for a finite date that no timestamp can hold.
+/// Whether a date is finite but beyond the range of timestamps.
 pub(crate) fn exceeds_timestamp(days: i32) -> bool {
     !date::is_infinite(days) && days >= TIMESTAMP_END_JULIAN - POSTGRES_EPOCH_JDATE
 }
 
 /// Compares a point in time that lies before (`is_before`) or after the range of timestamps with the timestamp `other`.
-/// Only an infinity lies further out.
+/// Such a point is beyond every finite timestamp, but not beyond `-infinity` or `infinity`.
 fn cmp_out_of_range(is_before: bool, other: i64) -> Ordering {
     match (is_before, other) {
         (true, EARLY) => Ordering::Greater,
@@ -186,7 +186,8 @@ fn interval_finite(a: Interval) -> bool {
     !a.is_infinite()
 }
 
-/// SQL's OVERLAPS: two periods, each given by its ends in any order, NULL for unknown.
+/// Implements SQL's OVERLAPS for two periods, each given by its endpoints in either order. Returns NULL if the result
+/// is unknown.
 fn overlaps(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let [start1, end1, start2, end2] = args else {
         return Err(redoubt_error::PgError::internal("overlaps takes four arguments"));

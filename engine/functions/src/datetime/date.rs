@@ -13,17 +13,17 @@ use crate::io::binary::BinaryReader;
 use crate::{Datum, Env, TimeTz};
 use redoubt_error::{PgError, PgResult, code};
 
-/// `-infinity` and `infinity`.
+/// The `date` value `-infinity`.
 pub(crate) const EARLY: i32 = i32::MIN;
 pub(crate) const LATE: i32 = i32::MAX;
 
 /// The maximum total size in bytes of the fields of an input string.
 const MAX_INPUT_BYTES: usize = 129;
 
-/// Zone displacements are below 16 hours.
+/// The exclusive limit of a time zone offset in seconds: 16 hours.
 const MAX_ZONE_S: i32 = 16 * 3600;
 
-/// `date`.
+/// I/O functions of `date`.
 pub(crate) static DATE_IO: TypeIo = TypeIo {
     input: |text, _, env| parse(text, env).map(Datum::Date),
     output: |datum, env, out| {
@@ -53,7 +53,7 @@ pub(crate) static DATE_IO: TypeIo = TypeIo {
     },
 };
 
-/// `time`.
+/// I/O functions of `time`.
 pub(crate) static TIME_IO: TypeIo = TypeIo {
     input: |text, typmod, env| {
         let decoded = decode(text, "time", env)?;
@@ -76,7 +76,7 @@ pub(crate) static TIME_IO: TypeIo = TypeIo {
     },
 };
 
-/// `timetz`.
+/// I/O functions of `timetz`.
 pub(crate) static TIMETZ_IO: TypeIo = TypeIo {
     input: |text, typmod, env| {
         let decoded = decode(text, "time with time zone", env)?;
@@ -122,7 +122,7 @@ fn check_time(time_us: i64) -> PgResult<()> {
     Err(PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "time out of range"))
 }
 
-/// True for the infinities.
+/// Whether a date is `infinity` or `-infinity`.
 pub(crate) fn is_infinite(days: i32) -> bool {
     days == EARLY || days == LATE
 }
@@ -179,7 +179,7 @@ fn decode(text: &str, type_name: &str, env: &dyn Env) -> PgResult<Decoded> {
     decode_time(fields, env).map_err(report)
 }
 
-/// Applies `time(n)`.
+/// Rounds a time in microseconds to the precision of `time(n)`.
 pub(crate) fn apply_precision(time_us: i64, typmod: i32) -> i64 {
     if (0..=6).contains(&typmod) { round_usecs(time_us, typmod) } else { time_us }
 }

@@ -134,7 +134,7 @@ fn interval_time(span: Interval) -> PgResult<TimeArg> {
     Ok(TimeArg(time_part(span, "cannot convert infinite interval to time")?.rem_euclid(USECS_PER_DAY)))
 }
 
-/// `date + time`.
+/// Implements the operator `date + time`.
 fn datetime(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
     let midnight = to_timestamp(date.0)?;
     if crate::datetime::timestamp::is_infinite(midnight) {
@@ -143,7 +143,7 @@ fn datetime(date: DateArg, time: TimeArg) -> PgResult<TimestampArg> {
     crate::datetime::timestamp::check_range(midnight.checked_add(time.0)).map(TimestampArg)
 }
 
-/// `date + timetz`.
+/// Implements the operator `date + timetz`.
 fn datetimetz(date: DateArg, time: TimeTz) -> PgResult<TimestampTzArg> {
     match date.0 {
         date::EARLY => return Ok(TimestampTzArg(crate::datetime::timestamp::EARLY)),
@@ -182,7 +182,7 @@ fn timetz_mi_interval(time: TimeTz, span: Interval) -> PgResult<TimeTz> {
     Ok(TimeTz { time_us: time_mi_interval(TimeArg(time.time_us), span)?.0, ..time })
 }
 
-/// Cast functions that apply a type modifier.
+/// The cast function that rounds a `time` to the precision of a type modifier.
 fn time_scale(time: TimeArg, typmod: i32) -> TimeArg {
     TimeArg(apply_precision(time.0, typmod))
 }

@@ -36,7 +36,7 @@ pub(crate) mod seen {
 /// The kind of value that an input represents: an ordinary date and time, or a special value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DecodedKind {
-    /// An ordinary date and time, stored in [`Decoded::civil`].
+    /// An ordinary date and time, stored in [`DecodedDateTime::civil`].
     Civil,
     Epoch,
     Early,
@@ -47,7 +47,7 @@ pub(crate) enum DecodedKind {
 pub(crate) struct Decoded {
     pub(crate) kind: DecodedKind,
     pub(crate) civil: CivilTime,
-    /// Seconds west of UTC.
+    /// The time zone's offset in seconds west of UTC.
     pub(crate) west_s: i32,
 }
 
@@ -198,7 +198,7 @@ impl<'a> Decoder<'a> {
         self.named_zone(text)
     }
 
-    /// Like [`Self::date_field`], when only a time is being parsed. A date is accepted only as the first field.
+    /// Like [`Self::decode_date_field`], when only a time is being parsed. A date is accepted only as the first field.
     fn date_field_of_time(&mut self, at: usize, text: &str) -> Result<u32, DateTimeError> {
         let kind = |at: usize| self.fields.get(at).map(|field| field.kind);
         let count = self.fields.len();
@@ -219,7 +219,7 @@ impl<'a> Decoder<'a> {
         self.time_with_zone(text, self.mask | seen::DATE)
     }
 
-    /// `hhmmss-zz`.
+    /// Decodes a time followed by a numeric zone offset, as in `hhmmss-zz`.
     fn time_with_zone(&mut self, text: &str, mask: u32) -> Result<u32, DateTimeError> {
         let at = text.find('-').ok_or(DateTimeError::BadFormat)?;
         self.west_s = numeric_zone(&text[at..])?;
@@ -241,7 +241,7 @@ impl<'a> Decoder<'a> {
         number::decode_single(text, context, &mut self.civil, &mut self.day_of_year, &mut self.two_digit_year)
     }
 
-    /// A date whose parts are delimited: `1999-01-08`, `8-jan-99`.
+    /// Decodes a date whose parts are delimited, such as `1999-01-08` or `8-jan-99`.
     fn plain_date(&mut self, text: &str) -> Result<u32, DateTimeError> {
         let mut parts = number::date_parts(text)?;
         let mut mask = self.mask;
@@ -330,7 +330,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Decodes a number that follows a label.
+    /// Decodes a number that follows a unit label, such as the 2001 in `y2001`.
     fn labelled_number(&mut self, label: Unit, text: &str) -> Result<u32, DateTimeError> {
         let (value, rest) = leading_int::<i32>(text)?;
         let decimal = rest.starts_with('.');

@@ -20,7 +20,7 @@ use crate::{CallContext, Datum, Interval, TimeTz, datetime::date};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// An extracted field.
+/// The value of a field that `extract` or `date_part` took from a date, time or interval.
 enum ExtractedField {
     Integer(i64),
     /// A number of microseconds and a scale. The field's value is that number times `10^-scale`.
@@ -82,7 +82,7 @@ fn named_unit(name: &str) -> (String, Option<Unit>) {
     (lower, unit)
 }
 
-/// Like [`named_unit`], for `date_trunc`, which accepts only interval units.
+/// Like [`lookup_unit`], for `date_trunc`, which accepts only interval units.
 fn trunc_unit(name: &str) -> (String, Option<Unit>) {
     let lower = truncate_name(name).to_ascii_lowercase();
     let unit = match unit_word(&lower) {

@@ -23,7 +23,7 @@ impl Interval {
         }
     }
 
-    /// 1 for `infinity`, -1 for `-infinity`, else 0.
+    /// Returns 1 for `infinity`, -1 for `-infinity`, and 0 for a finite interval.
     #[inline]
     pub(crate) fn infinite_sign(self) -> i32 {
         match (self.months, self.days, self.usecs) {
@@ -48,7 +48,7 @@ impl Interval {
     }
 }
 
-/// As [`Interval::infinite_sign`], for a timestamp.
+/// Returns 1 for the timestamp `infinity`, -1 for `-infinity`, and 0 for a finite timestamp.
 pub(crate) fn timestamp_sign(value: i64) -> i32 {
     i32::from(value == LATE) - i32::from(value == EARLY)
 }

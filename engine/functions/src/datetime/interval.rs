@@ -18,7 +18,7 @@ use redoubt_version::Behavior;
 /// The maximum total size in bytes of the fields of an input string.
 const MAX_INPUT_BYTES: usize = 256;
 
-/// `interval`.
+/// I/O functions of `interval`.
 pub(crate) static INTERVAL_IO: TypeIo = TypeIo {
     input: |text, typmod, env| coerce(parse(text, typmod, env)?, typmod).map(Datum::Interval),
     output: |datum, env, out| {
@@ -169,7 +169,7 @@ fn write_clock_time(fields: &IntervalFields, hour_width: usize, out: &mut Vec<u8
     write_seconds(fields.seconds, fields.usecs, true, out);
 }
 
-/// Appends the text form in a style.
+/// Appends an interval's text form in the given `IntervalStyle`.
 pub(crate) fn write(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
     if value.is_infinite() {
         return out.extend_from_slice(if value.months < 0 { b"-infinity" } else { b"infinity" });

@@ -15,7 +15,7 @@ use redoubt_version::Behavior;
 
 const DAYS_PER_MONTH: i32 = 30;
 
-/// `a + b`, field by field.
+/// Adds two intervals field by field.
 ///
 /// # Errors
 /// `22008` when a field overflows.
@@ -33,7 +33,7 @@ pub(crate) fn add(a: Interval, b: Interval) -> PgResult<Interval> {
     sum().ok_or_else(out_of_range)?.check_finite()
 }
 
-/// `a - b`, field by field.
+/// Subtracts the interval `b` from `a` field by field.
 ///
 /// # Errors
 /// As [`add`].
@@ -51,7 +51,7 @@ pub(crate) fn sub(a: Interval, b: Interval) -> PgResult<Interval> {
     difference().ok_or_else(out_of_range)?.check_finite()
 }
 
-/// `-a`.
+/// Negates an interval.
 ///
 /// # Errors
 /// As [`add`].
@@ -209,7 +209,7 @@ fn add_days(civil: &mut CivilTime, days: i32) -> PgResult<()> {
     Ok(())
 }
 
-/// `timestamp + interval`.
+/// Adds an interval to a `timestamp`.
 ///
 /// # Errors
 /// `22008` if the result is out of range.
@@ -256,8 +256,9 @@ pub(crate) fn timestamptz_plus(value: i64, span: Interval, zone: &Zone) -> PgRes
     check_range(value.checked_add(span.usecs))
 }
 
-/// Negates an interval so that it can be subtracted from a timestamp. Without infinite intervals no overflow check is
-/// needed, because a field that overflows takes the result out of the range of timestamps anyway.
+/// Negates an interval so that it can be subtracted from a timestamp. If the emulated PostgreSQL version has no
+/// infinite intervals, overflow is not checked: a field that overflows takes the result out of the range of timestamps
+/// anyway.
 pub(crate) fn negate_for_subtraction(span: Interval) -> PgResult<Interval> {
     if Behavior::InfiniteIntervals.is_on() {
         return negate(span);
@@ -413,7 +414,7 @@ pub(crate) fn average(state: &Datum) -> PgResult<Option<Interval>> {
     if count.usecs == 0 { Ok(None) } else { div(sum, count.usecs as f64).map(Some) }
 }
 
-/// `date_add` and `date_subtract` with a zone.
+/// Implements the forms of `date_add` and `date_subtract` that take a time zone.
 fn shift_in_zone<const SUBTRACT: bool>(
     ctx: &CallContext<'_>,
     value: AnyTimestamp,

@@ -51,7 +51,8 @@ impl IntervalParts {
         Ok(())
     }
 
-    /// Adds a fraction of a unit of days: whole days, and the rest in microseconds.
+    /// Adds a fraction of a unit that is `unit_days` days long. Whole days are added as days, and the remainder as
+    /// microseconds.
     fn add_fraction_days(&mut self, fraction: f64, unit_days: i32) -> Result<(), DateTimeError> {
         if fraction == 0.0 {
             return Ok(());
@@ -77,7 +78,7 @@ impl IntervalParts {
         Ok(())
     }
 
-    /// Adds a fraction of a unit of years, rounded to months.
+    /// Adds a fraction of a unit that is `unit_years` years long, rounded to whole months.
     fn add_fraction_years(&mut self, fraction: f64, unit_years: i32) -> Result<(), DateTimeError> {
         let months = (fraction * f64::from(unit_years) * 12.0).round_ties_even();
         self.months = self.months.checked_add(months as i32).ok_or(DateTimeError::FieldOverflow)?;
@@ -115,7 +116,7 @@ mod unit_seen {
     pub(super) const DECADE: u32 = 1 << 10;
     pub(super) const CENTURY: u32 = 1 << 11;
     pub(super) const MILLENNIUM: u32 = 1 << 12;
-    /// A fractional second sets all of these.
+    /// The flags of seconds and all smaller units. A seconds value with a fraction sets all of them.
     pub(super) const ALL_SECONDS: u32 = SECOND | SUBSECOND | MILLISECOND | MICROSECOND;
     pub(super) const TIME: u32 = HOUR | MINUTE | ALL_SECONDS;
 }
@@ -210,7 +211,8 @@ fn word(text: &str) -> Result<Option<UnitWord>, DateTimeError> {
     }
 }
 
-/// In the SQL standard's style a leading minus applies to all fields, unless others have signs.
+/// Whether a leading minus sign applies to all fields. It does in the SQL standard's style, unless another field has a
+/// sign of its own.
 fn starts_all_negative(fields: &[Field], style: IntervalStyle) -> bool {
     let [first, rest @ ..] = fields else { return false };
     style == IntervalStyle::SqlStandard

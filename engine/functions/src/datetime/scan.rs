@@ -60,21 +60,21 @@ impl DateTimeError {
 /// The lexical class of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldKind {
-    /// Digits, perhaps with a decimal point.
+    /// A field of digits, possibly with a decimal point.
     Number,
     /// Digits and delimiters, or text with punctuation: a date or a zone name.
     Date,
-    /// Digits and colons.
+    /// A field of digits and colons, such as `12:30:00`.
     Time,
-    /// Letters.
+    /// A field of letters only.
     Word,
-    /// A sign and letters.
+    /// A sign followed by letters, such as `-infinity`.
     SignedWord,
     /// A sign and digits: a numeric zone, or a signed number.
     Signed,
 }
 
-/// One field, in lower case.
+/// One field of a date, time or interval input, with its text in lower case.
 #[derive(Clone, Debug)]
 pub(crate) struct Field {
     pub(crate) kind: FieldKind,
@@ -132,7 +132,7 @@ impl Scanner<'_> {
         self.rest.first().copied().unwrap_or(0)
     }
 
-    /// Moves one character to the field.
+    /// Consumes one input character and appends it to `field` in lower case.
     fn push(&mut self, field: &mut String) -> Result<(), DateTimeError> {
         if self.used + 1 >= self.buffer_len {
             return Err(DateTimeError::BadFormat);
@@ -244,16 +244,16 @@ pub(crate) enum Unit {
 /// A special date or time input value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Special {
-    /// `-infinity`
+    /// The input `-infinity`.
     Early,
-    /// `infinity`
+    /// The input `infinity`.
     Late,
     Epoch,
     Now,
     Today,
     Tomorrow,
     Yesterday,
-    /// `allballs`: midnight UTC.
+    /// The input `allballs`, which means midnight UTC.
     Zulu,
 }
 
@@ -262,9 +262,9 @@ pub(crate) enum Special {
 pub(crate) enum DateWord {
     Month(i32),
     Weekday,
-    /// `pm` when true.
+    /// The word `am` (false) or `pm` (true).
     Meridian(bool),
-    /// `bc` when true.
+    /// The word `ad` (false) or `bc` (true).
     Era(bool),
     Unit(Unit),
     IsoTime,
@@ -334,7 +334,7 @@ pub(crate) fn date_word(word: &str) -> Option<DateWord> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnitWord {
     Unit(Unit),
-    /// `ago` negates everything.
+    /// The word `ago`, which negates all fields of an interval.
     Ago,
     Ignore,
 }
@@ -403,10 +403,10 @@ pub(crate) fn fraction(text: &str) -> Result<f64, DateTimeError> {
     text.parse().map_err(|_| DateTimeError::BadFormat)
 }
 
-/// A fraction of a second in microseconds.
+/// Parses a fraction of a second and returns it in microseconds.
 ///
 /// # Errors
-/// As [`fraction`].
+/// As [`parse_fraction`].
 pub(crate) fn fractional_second(text: &str) -> Result<i32, DateTimeError> {
     Ok((fraction(text)? * 1_000_000.0).round_ties_even() as i32)
 }

@@ -20,7 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Seconds from 1970-01-01 to 2000-01-01.
 pub(crate) const UNIX_TO_POSTGRES_EPOCH_S: i64 = 946_684_800;
 
-/// `-infinity` and `infinity`.
+/// The timestamp value `-infinity`.
 pub(crate) const EARLY: i64 = i64::MIN;
 pub(crate) const LATE: i64 = i64::MAX;
 
@@ -32,7 +32,7 @@ const END_TIMESTAMP: i64 = 9_223_371_331_200_000_000;
 /// The maximum total size in bytes of the fields of an input string.
 const MAX_INPUT_BYTES: usize = 153;
 
-/// `timestamp`.
+/// I/O functions of `timestamp`.
 pub(crate) static TIMESTAMP_IO: TypeIo = TypeIo {
     input: |text, typmod, env| {
         let value = parse(text, "timestamp", false, env)?;
@@ -54,7 +54,7 @@ pub(crate) static TIMESTAMP_IO: TypeIo = TypeIo {
     },
 };
 
-/// `timestamptz`.
+/// I/O functions of `timestamptz`.
 pub(crate) static TIMESTAMPTZ_IO: TypeIo = TypeIo {
     input: |text, typmod, env| {
         let value = parse(text, "timestamp with time zone", true, env)?;
@@ -112,7 +112,7 @@ pub(crate) fn out_of_range() -> PgError {
     PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, "timestamp out of range")
 }
 
-/// True for the infinities.
+/// Whether a timestamp is `infinity` or `-infinity`.
 pub(crate) fn is_infinite(value: i64) -> bool {
     value == EARLY || value == LATE
 }
@@ -150,7 +150,8 @@ pub(crate) fn from_civil(civil: &CivilTime) -> Option<i64> {
     is_valid(value).then_some(value)
 }
 
-/// As [`from_civil`] for a local time: the result is in UTC.
+/// Converts a local date and time, in a zone `west_s` seconds west of UTC, to a UTC timestamp. Returns `None` if it is
+/// out of range.
 pub(crate) fn from_local(civil: &CivilTime, west_s: i32) -> Option<i64> {
     if !is_valid_julian(civil.year, civil.month) {
         return None;

@@ -65,7 +65,7 @@ fn timestamptz_timestamp(ctx: &CallContext<'_>, value: TimestampTzArg) -> PgResu
     utc_to_local(value.0, &ctx.env.settings().timezone).map(TimestampArg)
 }
 
-/// Cast functions that apply a type modifier.
+/// The cast function that rounds a `timestamp` to the precision of a type modifier.
 fn timestamp_scale(value: TimestampArg, typmod: i32) -> PgResult<TimestampArg> {
     apply_precision(value.0, typmod).map(TimestampArg)
 }
@@ -183,7 +183,7 @@ fn timestamptz_age(ctx: &CallContext<'_>, a: TimestampTzArg, b: TimestampTzArg) 
     Ok(symbolic_age(&first, &second, a.0 < b.0))
 }
 
-/// `to_timestamp(float8)`: Unix seconds.
+/// Implements `to_timestamp(float8)`, which converts Unix time in seconds to a `timestamptz`.
 fn from_unix(seconds: f64) -> PgResult<TimestampTzArg> {
     let bad = |message: String| PgError::new(code::DATETIME_VALUE_OUT_OF_RANGE, message);
     if seconds.is_nan() {
@@ -235,7 +235,7 @@ fn checked_time(hour: i32, minute: i32, seconds: f64) -> Option<i64> {
     (total <= USECS_PER_DAY).then_some(total)
 }
 
-/// C's `%02g`.
+/// Formats a number of seconds like C's `%02g`, for error messages.
 fn padded_general(seconds: f64) -> String {
     let text = general_string(seconds, 6);
     if text.len() >= 2 {

@@ -113,7 +113,7 @@ fn abbreviation_offset_west(abbreviation: &str, zone: &Zone, moment: &CivilTime)
     zone.resolve_abbreviation(abbreviation, unix_s).map_or(west_s, |kind| -kind.offset_s)
 }
 
-/// `+hh`, `+hhmm`, `+hh:mm`, `+hh:mm:ss` as seconds west of UTC.
+/// Parses `+hh`, `+hhmm`, `+hh:mm` or `+hh:mm:ss`, and returns the offset in seconds west of UTC.
 ///
 /// # Errors
 /// `ZoneOverflow` beyond 15:59:59, `BadFormat` for anything else.

@@ -34,7 +34,7 @@ pub enum Operand<'a> {
 pub struct ImpliedCondition {
     /// The name of the operator, which must have a commutator.
     pub operator: &'static str,
-    /// The name of a function that must first be applied to one of the operands to expand it. Its distance argument is
-    /// the call's third argument, or 0.
+    /// The name of a function, if any, that expands one operand by a distance before the operator is applied. The
+    /// distance is the call's third argument, or 0 if it has none.
     pub widening: Option<&'static str>,
 }

@@ -151,12 +151,12 @@ pub(crate) fn cot(x: f64) -> PgResult<f64> {
     if x.is_infinite() { Err(input_out_of_range()) } else { Ok(1.0 / x.tan()) }
 }
 
-/// As in PostgreSQL, overflow returns an infinity rather than an error.
+/// Returns the hyperbolic sine. As in PostgreSQL, overflow returns an infinity rather than an error.
 pub(crate) fn sinh(x: f64) -> f64 {
     x.sinh()
 }
 
-/// As [`sinh`].
+/// Returns the hyperbolic cosine. As in PostgreSQL, overflow returns an infinity rather than an error.
 pub(crate) fn cosh(x: f64) -> f64 {
     x.cosh()
 }
@@ -207,8 +207,9 @@ pub(crate) fn radians(x: f64) -> PgResult<f64> {
     mul::<f64, f64, f64>(x, RADIANS_PER_DEGREE)
 }
 
-/// Hides a constant from the optimiser, so that the same library call computes both sides of the
-/// exact-value corrections below.
+/// Hides a constant from the optimiser. The trigonometric functions in degrees get exact results by dividing by a
+/// reference value such as `asin(0.5)`, which works only if that value is computed at run time by the same library
+/// call.
 fn opaque(x: f64) -> f64 {
     std::hint::black_box(x)
 }
@@ -400,7 +401,7 @@ pub(crate) fn width_bucket(operand: f64, low: f64, high: f64, count: i32) -> PgR
     Ok((f64::from(count) * fraction + 1.0) as i32)
 }
 
-/// `2201G` unless there is at least one bucket.
+/// Fails with `2201G` unless there is at least one bucket.
 pub(crate) fn check_bucket_count(count: i32) -> PgResult<()> {
     if count <= 0 {
         return Err(PgError::new(

@@ -82,8 +82,8 @@ impl Decimal {
     }
 }
 
-/// A positive float `mantissa * 2^exponent`, and whether the float below is half as far away as
-/// the one above.
+/// A positive float decomposed as `mantissa * 2^exponent`. It also records whether the next lower float is only half as
+/// far away as the next higher one, which happens at a power of two.
 struct BinaryFloat {
     mantissa: u64,
     exponent: i32,
@@ -109,7 +109,7 @@ impl BinaryFloat {
         }
     }
 
-    /// True when `decimal * 10^scale` is exactly a bound between this float and a neighbour.
+    /// Whether `decimal * 10^scale` is exactly halfway between this float and an adjacent float.
     fn is_bound(&self, decimal: u64, scale: i32) -> bool {
         if equal(decimal, scale, 2 * self.mantissa + 1, self.exponent - 1) {
             return true;
@@ -146,9 +146,9 @@ fn equal(decimal: u64, scale: i32, mantissa: u64, exponent: i32) -> bool {
     odd(left) == odd(right)
 }
 
-/// The fast path: returns the decimal of at most `certain` digits that round-trips to the value, if there is one, as
-/// there is for most user-entered values. Such a decimal is unique, and has too few bits to fall on an interval bound.
-/// `round_trips` tests whether the digits divided by a power of ten equal the value.
+/// The fast path of float formatting: returns a decimal of at most `certain` digits that parses back to `value`, if
+/// there is one. Most user-entered values have one. Such a decimal is unique, and has too few bits to lie exactly
+/// halfway between two floats. The callback tests whether the digits divided by a power of ten equal the value.
 fn short_decimal(value: f64, certain: u32, reads_back: impl Fn(f64, f64) -> bool) -> Option<Decimal> {
     let whole_bits = ((value.to_bits() >> 52) & 0x7FF) as i32 - 1022;
     // 77 / 256 is about the decimal logarithm of 2. A wrong guess only fails the tests below.
@@ -203,7 +203,8 @@ pub(crate) fn shortest_f32(value: f32) -> Decimal {
     decimal
 }
 
-/// Turns Rust's shortest decimal into PostgreSQL's where the two rules differ.
+/// Adjusts the shortest decimal that Rust's formatter found to the one that PostgreSQL prints. They differ only for a
+/// decimal exactly halfway between two floats, or a float exactly halfway between two decimals.
 fn adjust(
     decimal: &mut Decimal,
     binary: &BinaryFloat,

@@ -446,7 +446,8 @@ impl ParsedFields {
     }
 }
 
-/// Whether the next piece of the picture is not numeric, so that this field can consume all following digits.
+/// Whether a field is followed by something non-numeric in the format picture, so that it can consume all the digits
+/// that come next in the input.
 fn is_followed_by_non_digit(piece: &FieldPiece, next: Option<&Piece>) -> bool {
     if piece.ordinal.is_some() {
         return true;

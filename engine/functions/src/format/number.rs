@@ -16,10 +16,11 @@ struct Writer<'a> {
     brackets: bool,
     sign_place: SignPosition,
     zero_start: usize,
-    /// The number's text without its sign. `at` is the position of the next character to write.
+    /// The number's text without its sign. `text_offset` is the position of the next character to write.
     number: &'a [u8],
     at: usize,
-    /// The position of the last digit (or the point) that FM keeps, if the picture has a fraction.
+    /// The offset of the last digit (or the decimal point) that is printed when fill mode (`FM`) drops trailing zeros.
+    /// Set only if the picture has a fraction.
     last_relevant: Option<usize>,
     pre_spaces: usize,
     digits: usize,
@@ -73,7 +74,8 @@ fn fill(picture: &NumberPicture, number: &str, negative: bool, pre_spaces: usize
 }
 
 impl Writer<'_> {
-    /// Finds the last digit that FM keeps. Digits at a `0` in the picture are kept even if they are zeros.
+    /// Finds the last digit that is printed when fill mode (`FM`) drops trailing zeros. Digits at a `0` in the picture
+    /// are kept even if they are zeros.
     fn find_last_relevant(&mut self) {
         let Some(point) = self.number.iter().position(|byte| *byte == b'.') else { return };
         let mut last = point;
@@ -234,7 +236,7 @@ fn format_digits(picture: &NumberPicture, pre: usize, text: &str, negative: bool
     Datum::text(fill(picture, text, negative, pre - whole))
 }
 
-/// The width of the RN field, which is enough for any Roman numeral.
+/// The output width of the Roman numeral pattern `RN`, which is enough for any Roman numeral.
 pub(super) const ROMAN_WIDTH: usize = 15;
 
 /// Returns the standard Roman numeral for a number from 1 to 3999.

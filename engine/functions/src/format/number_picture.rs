@@ -33,7 +33,7 @@ pub(crate) enum Item {
     Shift,
     /// A pattern that is recognized but has no effect.
     Ignored,
-    /// Any other character.
+    /// A literal character that is not part of any pattern.
     Text(char),
 }
 
@@ -53,7 +53,7 @@ static KEYWORDS: &[Key] = &[
     ("th", Item::Ordinal { lower: true }), ("v", Item::Shift),
 ];
 
-/// Where S puts the sign.
+/// Whether the template pattern `S` puts the sign before or after the number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum SignPosition {
     #[default]
@@ -66,16 +66,17 @@ pub(crate) enum SignPosition {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NumberPicture {
     pub(crate) items: Vec<Item>,
-    /// The number of digits before the point. `post` is the number after it.
+    /// The number of digits before the decimal point.
     pub(crate) pre: usize,
     pub(crate) post: usize,
-    /// Digits after V.
+    /// The number of digits after the pattern `V`, which multiplies the value by ten to the power of this number.
     pub(crate) multi: usize,
-    /// The one-based digit position from which leading zeros are written. `zero_end` is the last such position.
+    /// The one-based digit position from which leading zeros are written. `zero_padding_end` is the position of the
+    /// picture's last `0`.
     pub(crate) zero_start: usize,
     pub(crate) zero_end: usize,
     pub(crate) sign_position: SignPosition,
-    /// Digits before S.
+    /// The number of digits before the sign pattern `S`.
     pub(crate) pre_sign: usize,
     pub(crate) decimal: bool,
     pub(crate) zero: bool,
@@ -88,7 +89,7 @@ pub(crate) struct NumberPicture {
     pub(crate) roman: Option<bool>,
     pub(crate) shift: bool,
     pub(crate) exponent: bool,
-    /// The text of the decimal point (D or `.`). The next two fields are the texts of G and L.
+    /// The text of the decimal point: the locale's for the pattern `D`, otherwise `.`.
     pub(crate) point: &'static str,
     pub(crate) separator: &'static str,
     pub(crate) currency: &'static str,

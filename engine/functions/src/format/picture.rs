@@ -58,24 +58,24 @@ pub(crate) enum Field {
 /// The letter case in which a name is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Case {
-    /// As in `MONTH`.
+    /// All upper case, as in `MONTH`.
     Upper,
-    /// As in `Month`.
+    /// Only the first letter in upper case, as in `Month`.
     Title,
-    /// As in `month`.
+    /// All lower case, as in `month`.
     Lower,
 }
 
-/// One piece of a picture.
+/// One element of a date and time format picture (a `to_char` template): a field or a literal character.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Piece {
-    /// A field.
+    /// A template pattern such as `YYYY`, with its modifiers.
     Field(FieldPiece),
     /// A whitespace character.
     Space(char),
-    /// Punctuation.
+    /// An ASCII punctuation character.
     Separator(char),
-    /// Any other character.
+    /// A literal character that is neither whitespace nor a separator.
     Literal(char),
 }
 
@@ -88,11 +88,11 @@ pub(crate) struct FieldPiece {
     pub(crate) case: Case,
     /// Whether the field is numeric.
     pub(crate) digits: bool,
-    /// FM: no padding.
+    /// Whether the field has the `FM` (fill mode) prefix, which suppresses padding.
     pub(crate) fill: bool,
-    /// TM: a name in the language of `lc_time`, without padding.
+    /// Whether the field has the `TM` prefix, which selects names in the language of `lc_time`, without padding.
     pub(crate) localized: bool,
-    /// TH (upper) or th (lower).
+    /// The letter case of the ordinal suffix, if the field has one: upper case for `TH`, lower case for `th`.
     pub(crate) ordinal: Option<Case>,
 }
 
@@ -221,7 +221,7 @@ fn literal<'a>(text: &'a str, pieces: &mut Vec<Piece>) -> &'a str {
     }
 }
 
-/// Printable ASCII that is neither letter nor digit.
+/// Whether a character is printable ASCII and neither a letter nor a digit.
 pub(crate) fn is_separator(c: char) -> bool {
     c.is_ascii_graphic() && !c.is_ascii_alphanumeric()
 }
@@ -246,8 +246,8 @@ pub(crate) fn ordinal_suffix(digits: &str, case: Case) -> &'static str {
     }
 }
 
-/// Like [`datetime_pieces`], but caches the most recent pictures, because a query usually uses the same one for all its
-/// rows.
+/// Like [`parse_datetime_picture`], but caches the most recent pictures, because a query usually uses the same one for
+/// all its rows.
 pub(crate) fn cached_datetime_pieces(picture: &str) -> PgResult<std::rc::Rc<[Piece]>> {
     use std::cell::RefCell;
     use std::rc::Rc;

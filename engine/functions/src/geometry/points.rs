@@ -101,7 +101,8 @@ pub(crate) fn points_equal(a: Point, b: Point) -> bool {
     fuzzy_eq(a.x, b.x) && fuzzy_eq(a.y, b.y)
 }
 
-/// The distance, computed as PostgreSQL's `pg_hypot` does, so that the last digit agrees.
+/// Returns the distance between two points. It is computed like PostgreSQL's `pg_hypot`, so that the result agrees in
+/// the last digit.
 pub(crate) fn distance(a: Point, b: Point) -> PgResult<f64> {
     let (x, y) = (sub::<f64, f64, f64>(a.x, b.x)?, sub::<f64, f64, f64>(a.y, b.y)?);
     if x.is_infinite() || y.is_infinite() {

@@ -139,7 +139,7 @@ fn box_contained(a: Rect, b: Rect) -> bool {
     box_contain(b, a)
 }
 
-/// Whether a point is in a box, here without any tolerance.
+/// Whether a point is in a box. Unlike most geometric tests, it compares exactly, without a tolerance.
 pub(super) fn box_contain_point(a: Rect, point: Point) -> bool {
     a.high.x >= point.x && a.low.x <= point.x && a.high.y >= point.y && a.low.y <= point.y
 }

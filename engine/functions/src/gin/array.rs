@@ -1,4 +1,4 @@
-//! `array_ops`: a key for each element, and the empty key for an array without any.
+//! The GIN operator class `array_ops`. It indexes one key per element, and an empty key for an array without elements.
 
 use super::{GinClass, GinQuery, unknown_strategy};
 use crate::{Datum, Env, key};

@@ -1,4 +1,4 @@
-//! `jsonb_ops` and `jsonb_path_ops`.
+//! The GIN operator classes `jsonb_ops` and `jsonb_path_ops`.
 
 use super::{GinClass, GinQuery, MAX_DEPTH, unknown_strategy};
 use crate::hash::{HashWidth, hash_bytes};
@@ -14,7 +14,7 @@ const EXISTS_ALL: i16 = 11;
 const PATH_EXISTS: i16 = 15;
 const PATH_MATCHES: i16 = 16;
 
-/// The tag bytes that start the index key of an object member's name and of a string value.
+/// The tag byte that starts the index key of an object member's name.
 const NAME: u8 = b'k';
 const STRING: u8 = b's';
 
@@ -25,9 +25,9 @@ const ROOT: PathHash = 0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JsonbOps {
-    /// A key for each name and each scalar, at any depth.
+    /// `jsonb_ops`, which indexes a key for each member name and each scalar, at any depth.
     KeysAndValues,
-    /// A key for each scalar: the hash of the scalar and its path.
+    /// `jsonb_path_ops`, which indexes a key for each scalar: the hash of the scalar and its path.
     Paths,
 }
 

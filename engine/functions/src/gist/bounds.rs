@@ -8,8 +8,8 @@ use super::terms::TermsClass;
 use crate::{Datum, Env, GistClass, Penalty};
 use redoubt_error::PgResult;
 
-/// Longer strings are truncated. That preserves their order but can make some of them equal, so all bounds are
-/// inclusive.
+/// The maximum length of a bound in a key. Longer strings are truncated. That preserves their order but can make some
+/// of them equal, so all bounds are inclusive.
 const MAX_BOUND_BYTES: usize = 120;
 
 /// SP-GiST's `text_ops`. Strategies from 11 on are the collation-aware comparisons, which the planner uses only if the
@@ -34,17 +34,20 @@ pub(super) static TEXTS: BoundsClass = BoundsClass {
 pub struct BoundsClass {
     /// Encodes a value as bytes that sort in the same order as the values.
     pub encode: fn(&Datum) -> PgResult<Vec<u8>>,
-    /// Returns the search for a strategy number above the five B-tree strategies.
+    /// Translates a query value and a strategy number above the five B-tree strategies into a kind of search and its
+    /// encoded key.
     pub search: fn(&Datum, i16) -> PgResult<SearchKey>,
-    /// See [`GistClass::stores_values`].
+    /// Whether index leaves store the original values, for index-only scans. See [`GistClass::stores_values`].
     pub stores_values: bool,
     /// The distance function, for nearest-neighbour searches.
     pub distance: Option<DistanceFn>,
-    /// The terms whose signature is added to keys when the option `siglen` is given.
+    /// Extracts the searchable parts (terms) of a value. When the index has the option `siglen`, a bit signature of
+    /// those terms is added to each key.
     pub terms: Option<&'static TermsClass>,
 }
 
-/// Returns a slight underestimate of the distance between two encoded values, the lower one first.
+/// A function that returns a slight underestimate of the distance between two encoded values. The lower value is passed
+/// first.
 pub type DistanceFn = fn(&[u8], &[u8]) -> f64;
 
 type SearchKey = (Search, Vec<u8>);

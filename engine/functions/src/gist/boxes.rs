@@ -136,7 +136,8 @@ impl GistClass for Boxes {
         Ok(())
     }
 
-    /// Strategy numbers are those of PostgreSQL's `stratnum.h`. Those from 28 on are specific to points.
+    /// Whether a bounding box may match the query. Strategy numbers are those of PostgreSQL's `stratnum.h`, and those
+    /// from 28 on are specific to points.
     fn consistent(&self, key: &[u8], strategy: i16, query: &[u8], is_leaf: bool) -> bool {
         let (key, query) = (Extent::read(key), Extent::read(query));
         // The lowest possible upper edge, and the highest possible lower edge, of a value under this key.

@@ -23,8 +23,8 @@ const HAS_EMPTY: u8 = 1;
 const HAS_SPAN: u8 = 2;
 /// Flag: the query could not be encoded, so any key may match it.
 const UNKNOWN: u8 = 4;
-/// Flag: the endpoints are a collator's sort keys. A single element does not carry its collator, so it cannot be
-/// compared with them.
+/// Flag: the key's endpoints are a collator's sort keys. A query for a single element cannot be compared with them,
+/// because an element, unlike a range, does not carry its collator.
 const COLLATED: u8 = 8;
 
 /// Strategy numbers of the operator families.
@@ -41,7 +41,7 @@ mod strategy {
     pub(super) const EQUAL: i16 = 18;
 }
 
-/// A decoded key.
+/// A decoded GiST key of the range class: flags, and the endpoints of the smallest range that covers the key's values.
 #[derive(Clone, Copy)]
 struct RangeKey<'k> {
     flags: u8,

@@ -1,4 +1,5 @@
-//! A GiST class whose keys are a signature followed by bounds, for searches that bounds alone cannot narrow.
+//! A GiST class whose keys are a bit signature followed by lower and upper bounds, for searches that bounds alone
+//! cannot narrow.
 
 use super::bounds::BoundsClass;
 use super::terms::TermsClass;
@@ -6,11 +7,13 @@ use crate::{Datum, Env, GistClass, Penalty};
 use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
-/// The largest signature that fits into an entry together with the bounds.
+/// The maximum length of a bit signature: the most that fits into an index entry together with the lower and upper
+/// bounds.
 const MAX_SIGNATURE_BYTES: usize = 1700;
 
-/// Combines a bounds class with a term signature. Only the bounds determine where an entry is inserted. A query is the
-/// length of the bounds query, the bounds query, and the terms query.
+/// A GiST class whose keys combine lower and upper bounds with a bit signature of the values' terms (searchable parts).
+/// Only the bounds determine where an entry is inserted. An encoded query has three parts: the length of the query on
+/// the bounds, that query, and the query on the signature.
 #[derive(Debug)]
 pub(super) struct SignatureBounds {
     bounds: &'static BoundsClass,

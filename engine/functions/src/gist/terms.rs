@@ -7,20 +7,22 @@ use parking_lot::Mutex;
 use redoubt_error::PgResult;
 
 const SIGNATURE_BYTES: usize = 128;
-/// The largest signature that fits into an entry.
+/// The maximum length of a GiST bit signature: the most that fits into an index entry.
 const MAX_SIGNATURE_BYTES: usize = 1984;
-/// Parts of a GIN query that are nested deeper than this are left to the recheck.
+/// The maximum nesting depth of a GIN query. Deeper parts of a condition are only tested when the rows are rechecked.
 const MAX_DEPTH: usize = 64;
 
 /// A searchable component of a value.
 pub type Term = Vec<u8>;
 
-/// An operator class based on terms, usable with both GIN and GiST.
+/// An operator class that indexes a value as a set of terms, such as trigrams, keys or labels. Both GIN and GiST can
+/// use it.
 #[derive(Debug)]
 pub struct TermsClass {
     /// Extracts the terms of a value.
     pub extract_value: fn(&Datum) -> PgResult<Vec<Term>>,
-    /// Returns a condition that every value meets if it satisfies the strategy's operator with this right operand.
+    /// Converts an operator's strategy number and right operand to a condition on terms. Every value that satisfies the
+    /// operator meets that condition.
     pub extract_query: fn(&Datum, i16, &dyn Env) -> PgResult<TermCondition>,
 }
 
@@ -31,11 +33,11 @@ pub struct TermCondition(pub Vec<Step>);
 pub enum Step {
     /// The value has this term.
     Has(Term),
-    /// Pops `of` results, and is true if at least `needed` of them are true.
+    /// Pops `operand_count` results, and is true if at least `min_true` of them are true.
     AtLeast {
-        /// The number of results that must be true.
+        /// The number of operands that must be true.
         needed: usize,
-        /// The number of results to pop.
+        /// The number of operands, which are popped from the evaluation stack.
         of: usize,
     },
 }

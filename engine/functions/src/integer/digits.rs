@@ -84,8 +84,9 @@ fn write_long(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&(split_digits((value % NINE_DIGITS) as u32) | ZEROS).to_le_bytes());
 }
 
-/// Splits a number into eight decimal digits, one per byte, with the first digit in the lowest byte. The number is
-/// halved in three steps, and in each step one multiplication by a reciprocal divides all parts at once.
+/// Splits a number into eight decimal digits, one per byte, with the first digit in the lowest byte. The digits are
+/// split into groups of four, then two, then one. Each step divides all groups at once, with one multiplication by a
+/// reciprocal.
 #[inline]
 fn split_digits(value: u32) -> u64 {
     let halve = |parts: u64, quotients: u64, divisor: u64, bits: u32| {

@@ -6,13 +6,13 @@ use crate::compare::generic as op;
 use redoubt_error::{PgError, PgResult, code};
 use std::ops::{BitAnd, BitOr, BitXor, Not};
 
-/// The `22012` error.
+/// Returns the `22012` error for a division by zero.
 #[cold]
 pub(crate) fn division_by_zero() -> PgError {
     PgError::new(code::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// `22003` for an integer type.
+/// Returns the `22003` error for a value that is out of range for an integer type.
 #[cold]
 pub(crate) fn out_of_range(type_name: &str) -> PgError {
     PgError::new(code::NUMERIC_VALUE_OUT_OF_RANGE, format!("{type_name} out of range"))
@@ -90,7 +90,7 @@ integer!(i16, "smallint");
 integer!(i32, "integer");
 integer!(i64, "bigint");
 
-/// `a + b` in the result type `R`, the wider of the two.
+/// Adds two integers in the result type `R`, which is the wider of the operand types.
 #[inline]
 fn add<A: Into<R>, B: Into<R>, R: Integer>(a: A, b: B) -> PgResult<R> {
     a.into().add(b.into()).ok_or_else(R::overflow)
@@ -230,7 +230,7 @@ fn in_range<T: Into<i64>, O: Into<i64>>(
     Ok(if less { value <= bound } else { value >= bound })
 }
 
-/// `22013` for a negative RANGE offset.
+/// Returns the `22013` error for a negative RANGE offset in a window frame.
 #[cold]
 pub(crate) fn invalid_frame_offset() -> PgError {
     PgError::new(
@@ -252,7 +252,7 @@ fn int8_to_oid(value: i64) -> PgResult<OidArg> {
     u32::try_from(value).map(OidArg).map_err(|_| out_of_range("OID"))
 }
 
-/// `xid = xid`, and `xid = int4`, which share one symbol.
+/// Implements both `xid = xid` and `xid = int4`, which have the same `pg_proc.prosrc`.
 fn xid_eq(a: OidArg, b: &Datum) -> PgResult<bool> {
     match *b {
         Datum::Oid(b) => Ok(a.0 == b),

@@ -8,12 +8,12 @@ pub struct BinaryReader<'a> {
 }
 
 impl<'a> BinaryReader<'a> {
-    /// Starts at the first byte.
+    /// Creates a reader positioned at the first byte.
     pub fn new(bytes: &'a [u8]) -> Self {
         BinaryReader { rest: bytes }
     }
 
-    /// The next `count` bytes.
+    /// Reads the next `count` bytes.
     pub fn take(&mut self, count: usize) -> PgResult<&'a [u8]> {
         if count > self.rest.len() {
             return Err(insufficient_data());
@@ -29,27 +29,27 @@ impl<'a> BinaryReader<'a> {
         Ok(*head)
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> PgResult<u8> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// Two bytes, big-endian.
+    /// Reads a big-endian `i16`.
     pub fn i16(&mut self) -> PgResult<i16> {
         self.array().map(i16::from_be_bytes)
     }
 
-    /// Four bytes, big-endian.
+    /// Reads a big-endian `i32`.
     pub fn i32(&mut self) -> PgResult<i32> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// Four bytes, big-endian, unsigned.
+    /// Reads a big-endian `u32`.
     pub fn u32(&mut self) -> PgResult<u32> {
         self.array().map(u32::from_be_bytes)
     }
 
-    /// Eight bytes, big-endian.
+    /// Reads a big-endian `i64`.
     pub(crate) fn i64(&mut self) -> PgResult<i64> {
         self.array().map(i64::from_be_bytes)
     }
@@ -73,12 +73,12 @@ impl<'a> BinaryReader<'a> {
     }
 }
 
-/// `08P01`: the value ends too early.
+/// Returns the `08P01` error for a binary value that ends too early.
 pub(crate) fn insufficient_data() -> PgError {
     PgError::new(code::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
-/// `22P03`: bytes are left over after the value.
+/// Returns the `22P03` error for bytes left over after a binary value.
 pub(crate) fn incorrect_format() -> PgError {
     PgError::new(code::INVALID_BINARY_REPRESENTATION, "incorrect binary data format")
 }

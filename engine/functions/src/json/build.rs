@@ -25,7 +25,7 @@ pub(super) enum Category {
     Array,
     Composite,
     Extension(crate::extension::ToJson),
-    /// Everything else is a string.
+    /// Any other type, whose values become JSON strings.
     Text,
 }
 

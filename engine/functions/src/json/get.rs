@@ -22,7 +22,7 @@ pub(crate) fn path_index(text: &str) -> Option<i32> {
     if digits.starts_with(['+', '-']) { None } else { text.parse().ok() }
 }
 
-/// The elements of a path; `None` when one is NULL.
+/// Returns the steps of a path that is given as a text array, or `None` if any step is NULL.
 fn path(array: &ArrayValue) -> PgResult<Option<Vec<&str>>> {
     if array.has_nulls() {
         return Ok(None);

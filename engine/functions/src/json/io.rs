@@ -35,7 +35,7 @@ fn json_input(text: &str) -> PgResult<Datum> {
     Ok(Datum::text(text))
 }
 
-/// `jsonb`.
+/// I/O functions of `jsonb`.
 pub(crate) static JSONB_IO: TypeIo = TypeIo {
     input: |text, _, env| {
         Jsonb::from_text(text).map(Jsonb::into_datum).map_err(|error| with_stack_depth_hint(error, env))

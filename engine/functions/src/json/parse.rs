@@ -25,10 +25,10 @@ pub(crate) enum NodeKind {
     Bool(bool),
     /// A number. Its digits are the text at the node's span.
     Number,
-    /// A string without its escapes (see [`Escapes`]).
+    /// A string with its escapes decoded. It is left empty when parsing with [`EscapeMode::ValidateOnly`].
     String(String),
     Array(Vec<Node>),
-    /// Members in the order of the text, duplicates included.
+    /// An object: its members in the order of the text, including those with duplicate keys.
     Object(Vec<(String, Node)>),
 }
 

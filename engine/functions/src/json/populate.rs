@@ -141,7 +141,8 @@ fn populate_field(
     populate_array(source, Column { type_oid: info.elem, ..column }, env)
 }
 
-/// Converts a whole document to a value of a non-domain type. Unlike for a field, a string keeps its quotes.
+/// Converts a whole JSON document to a value of a non-domain type. A JSON string keeps its quotes here, whereas it
+/// loses them when an object's field is converted.
 pub(crate) fn convert_document(value: &Jsonb, type_oid: Oid, typmod: i32, env: &dyn Env) -> PgResult<Datum> {
     match env.type_info(type_oid)? {
         _ if type_oid == types::JSONB => Ok(value.clone().into_datum()),
@@ -168,7 +169,7 @@ struct ArrayPopulator<'a> {
     env: &'a dyn Env,
     /// The length of each dimension, once known. Empty until the number of dimensions is known.
     dims: Vec<Option<i32>>,
-    /// The elements seen so far in the array that is open at each level.
+    /// For each nesting level, the number of elements seen so far in the array that is being read.
     counts: Vec<i32>,
     elems: Vec<Datum>,
 }
@@ -347,7 +348,7 @@ impl RowType {
     }
 }
 
-/// Calls `body` with the JSON argument as a [`Source`].
+/// Calls `body` with the JSON argument as a [`JsonSource`].
 fn with_source<T>(datum: &Datum, body: impl FnOnce(Source<'_>) -> PgResult<T>) -> PgResult<T> {
     match datum {
         Datum::Text(text) => body(Source::Json(&parse(text, Escapes::Decode)?, text)),

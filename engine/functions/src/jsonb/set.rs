@@ -79,13 +79,13 @@ enum Change {
 }
 
 impl Change {
-    /// Whether a missing last step is created.
+    /// Whether this change adds the key or element named by the path's last step if it does not exist.
     fn creates(self) -> bool {
         !matches!(self, Change::Delete | Change::Replace)
     }
 }
 
-/// A path and the change at its end (PostgreSQL's `setPath`).
+/// An edit of a `jsonb` value: a path, and the change to make at the end of that path (PostgreSQL's `setPath`).
 struct Edit<'a> {
     path: &'a [Option<&'a str>],
     new: &'a Jsonb,

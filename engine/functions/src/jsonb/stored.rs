@@ -59,7 +59,7 @@ impl JsonbValue {
         }
     }
 
-    /// The stored form.
+    /// Returns the value in its on-disk format, serializing it if it was not read from a table.
     ///
     /// # Errors
     /// As [`Jsonb::to_bytes`].
@@ -87,7 +87,7 @@ impl JsonbValue {
         Some(StoredEntry { kind: ENTRY_CONTAINER, bytes: self.stored.as_ref()? })
     }
 
-    /// The member of an object.
+    /// Returns the value of the member with this key, if the value is an object that has one.
     pub(crate) fn field(&self, key: &str) -> Option<Cow<'_, Jsonb>> {
         match self.root().filter(|_| self.decoded.get().is_none()) {
             Some(root) => root.container()?.member(key)?.decode().map(Cow::Owned),
@@ -103,7 +103,7 @@ impl JsonbValue {
         }
     }
 
-    /// Whether it is an object with this key.
+    /// Whether the value is an object with this key.
     pub(crate) fn has_field(&self, key: &str) -> bool {
         match self.root() {
             Some(root) => root.container().and_then(|root| root.member(key)).is_some(),

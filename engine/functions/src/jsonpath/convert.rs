@@ -10,7 +10,7 @@ use redoubt_error::{PgError, PgResult, SqlState, code, propagate_transient};
 const NOT_NUMERIC: SqlState = code::NON_NUMERIC_SQL_JSON_ITEM;
 const NOT_DATETIME: SqlState = code::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION;
 
-/// A type conversion item method.
+/// A `jsonpath` item method that converts to another type, such as `.integer()`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conversion {
     pub(crate) name: &'static str,

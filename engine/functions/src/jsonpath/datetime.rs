@@ -8,7 +8,8 @@ use crate::{
 use redoubt_error::{PgError, PgResult, code};
 use std::cmp::Ordering;
 
-/// The formats tried when no template is given: ISO 8601, with a `T` or a space between date and time.
+/// The ISO 8601 date format that `.datetime()` tries when no template is given. It may be followed by a `T` or a space
+/// and one of the time formats.
 const DATE: &str = "yyyy-mm-dd";
 const TIMES: &[&str] = &[
     "HH24:MI:SS.USTZH:TZM",
@@ -24,7 +25,7 @@ const TIMES_WITH_ABBREVIATIONS: &[&str] = &["HH24:MI:SS.USTZ", "HH24:MI:SSTZ", "
 #[derive(Clone, Debug)]
 pub(crate) struct DateTime {
     pub(super) value: Datum,
-    /// The zone offset given in the input, in seconds east of UTC. The value is also printed in it.
+    /// The zone offset given in the input, in seconds east of UTC. The value is printed with this same offset.
     pub(super) east_s: i32,
 }
 

@@ -63,7 +63,8 @@ pub(crate) struct Evaluation<'a, 'c> {
     pub(crate) ctx: &'c CallContext<'c>,
     vars: Variables<'a>,
     pub(crate) lax: bool,
-    /// Dates and times with and without a zone may be compared.
+    /// Whether the session's time zone may be used, which allows comparing dates and times that have a zone with those
+    /// that have none.
     pub(crate) use_zone: bool,
     ignore_structural_errors: bool,
     root: Item<'a>,
@@ -76,7 +77,8 @@ pub(crate) struct Evaluation<'a, 'c> {
     depth: usize,
 }
 
-/// The recursion limit. Each step is evaluated inside the call for the previous one.
+/// The maximum recursion depth of a path evaluation. Each step of a path is evaluated recursively from the previous
+/// one.
 const MAX_DEPTH: usize = 25_000;
 
 /// Evaluates a path, appending results to `found` if it is given, and returns whether there is any result. `use_zone`

@@ -8,7 +8,8 @@ use crate::set_returning::{Rows, SrfTable};
 use crate::{CallContext, Datum, Jsonb};
 use redoubt_error::{PgError, PgResult, code};
 
-/// The arguments shared by all these functions. The operators have only the first two, and suppress errors.
+/// The arguments shared by the `jsonb_path_*` functions. The operators `@?` and `@@` take only the value and the path,
+/// and always suppress errors.
 struct Call<'a> {
     value: &'a Jsonb,
     path: &'a JsonPath,
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
     use crate::PlainEnv;
 
-    /// The items of a path over a value, or the error.
+    /// Evaluates a path over a value, and returns the resulting items or the error as text.
     fn query_result(value: &str, path: &str) -> String {
         let env = PlainEnv::default();
         let ctx = CallContext::new(&env);

@@ -2,7 +2,7 @@
 //!
 //! `.keyvalue()` reports an identifier for each object: the number of its base object (the root, the variables, or an
 //! object that the path created) and its offset in PostgreSQL's stored form of that base. So each item carries its
-//! offset, which [`end_of`] computes by the rules of `jsonb_util.c`.
+//! offset, which [`end_offset`] computes by the rules of `jsonb_util.c`.
 
 use crate::Jsonb;
 use crate::jsonpath::datetime::DateTime;
@@ -11,23 +11,26 @@ use redoubt_error::PgResult;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Identifiers of objects in different base objects are this far apart.
+/// The ID that `.keyvalue()` reports for an object is the ID of the top-level value that contains it, times this
+/// number, plus the object's offset in that value.
 const OBJECT_ID_UNIT: i64 = 10_000_000_000;
 
-/// A JSON value and its position within its base object.
+/// A JSON value during path evaluation, and its position within the top-level value that contains it (PostgreSQL's
+/// "base object").
 #[derive(Clone, Debug)]
 pub(crate) struct Item<'a> {
     value: Cow<'a, Jsonb>,
-    /// The number of the base object.
+    /// The ID of the top-level value that contains this item: the root, the variables, or an object that the path
+    /// created.
     base: i64,
-    /// Bytes from the start of the base object.
+    /// The item's byte offset in the stored form of the top-level value that contains it.
     offset: usize,
     /// The date or time that the value represents, if any. The value itself is then its string form.
     datetime: Option<Arc<DateTime>>,
 }
 
 impl<'a> Item<'a> {
-    /// Returns the item for a whole base object.
+    /// Returns the item for a whole top-level value, whose ID is `base`.
     pub(crate) fn root(value: &'a Jsonb, base: i64) -> Self {
         Item { value: Cow::Borrowed(value), base, offset: 0, datetime: None }
     }
@@ -37,7 +40,7 @@ impl<'a> Item<'a> {
         Self::computed_base(value, 0)
     }
 
-    /// Returns an item for an object that the path created, which is a new base object.
+    /// Returns an item for an object that the path created. It is a new top-level value, whose ID is `base`.
     pub(crate) fn computed_base(value: Jsonb, base: i64) -> Self {
         Item { value: Cow::Owned(value), base, offset: 0, datetime: None }
     }

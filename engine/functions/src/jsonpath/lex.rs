@@ -11,9 +11,9 @@ pub(crate) enum Token {
     String(String),
     Integer(String),
     Number(String),
-    /// `$name` or `$"name"`.
+    /// A variable reference: `$name` or `$"name"`.
     Variable(String),
-    /// `&&`, `==`, `(` and so on.
+    /// An operator or punctuation, such as `&&`, `==` or `(`.
     Symbol(&'static str),
     End,
 }

@@ -74,7 +74,8 @@ impl<'a> Evaluation<'a, '_> {
         Ok(order.map(|order| ordering_satisfies(operator, order)))
     }
 
-    /// A predicate holds if it holds for any pair of items. In strict mode every pair must be free of errors.
+    /// Combines a predicate's results for all pairs of items: it is true if it is true for any pair. In strict mode, an
+    /// unknown result for any pair makes the whole result unknown.
     fn any_of(&self, truths: impl Iterator<Item = PathResult<Truth>>) -> PathResult<Truth> {
         let (mut holds, mut unknown) = (false, false);
         for truth in truths {
@@ -105,7 +106,7 @@ impl<'a> Evaluation<'a, '_> {
     }
 }
 
-/// Turns a suppressible error into unknown.
+/// Converts a suppressible error to `None`, which predicates treat as the truth value unknown.
 fn suppress_error<T>(result: PathResult<T>) -> PathResult<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),

@@ -12,13 +12,14 @@ pub enum Layout {
     Text,
     /// Terminated by two zero bytes.
     Bytes,
-    /// A class byte. For a finite nonzero number it is followed by a weight and by digits, terminated by a zero digit.
+    /// The layout of a `numeric`. It starts with a byte for the sign or special value. For a finite nonzero number, a
+    /// weight and the digits follow, terminated by a zero digit.
     Numeric,
 }
 
 impl Layout {
-    /// Returns the layout for an operator class's type, if it has a known one. A collator's sort keys use
-    /// [`Layout::Bytes`].
+    /// Returns the key layout for an operator class's type, if it has a known one. A collator's sort keys use
+    /// [`KeyLayout::Bytes`].
     pub fn for_type(class_type: Oid, has_collator: bool) -> Option<Layout> {
         Some(match class_type {
             types::BOOL | types::CHAR => Layout::Fixed(1),

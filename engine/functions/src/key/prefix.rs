@@ -6,8 +6,8 @@ use crate::text::bpchar_key;
 use crate::{Datum, Oid, types};
 use std::cmp::Ordering;
 
-/// The last bit of a prefix, which is set if the key was truncated. No key is a prefix of another, so equal prefixes
-/// also agree in this bit.
+/// The last bit of an abbreviated sort key, which is set if the full key did not fit. No full key is a prefix of
+/// another, so two abbreviated keys that agree in all other bits agree in this one.
 const IS_TRUNCATED: u64 = 1;
 
 /// The leading bits of a row's key, used as an abbreviated sort key.
@@ -31,7 +31,7 @@ impl Prefix {
     }
 }
 
-/// Builds a [`Prefix`] from the values of a key, one column at a time.
+/// Builds a [`SortKeyPrefix`] from the values of a key, one column at a time.
 #[derive(Default)]
 pub struct PrefixBuilder {
     bits: u128,

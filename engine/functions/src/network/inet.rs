@@ -24,7 +24,7 @@ pub struct Inet {
 const FAMILY_V4: u8 = 2;
 const FAMILY_V6: u8 = 3;
 
-/// `inet`
+/// I/O functions of `inet`.
 pub(crate) static INET_IO: TypeIo = TypeIo {
     input: |text, _, _| parse_inet(text).ok_or_else(|| invalid_syntax("inet", text))?.into_datum(),
     output: |datum, _, out| {
@@ -149,7 +149,7 @@ impl Inet {
             .then_with(|| self.address.cmp(&other.address))
     }
 
-    /// Appends a memory-comparable key that sorts like [`Inet::order`]. Each network bit is encoded as a nonzero byte
+    /// Appends a memory-comparable key that sorts like [`Inet::compare`]. Each network bit is encoded as a nonzero byte
     /// and a zero ends the network part, so a network sorts before all longer networks inside it.
     pub(crate) fn encode_key(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_v6));
@@ -207,7 +207,7 @@ fn smaller(a: Inet, b: Inet) -> Inet {
     if lt(a, b) { a } else { b }
 }
 
-/// Whether the first `bits` bits of both are the same.
+/// Whether two addresses agree in their first `bits` bits.
 fn have_same_prefix(a: Inet, b: Inet, bits: u8) -> bool {
     a.is_v6 == b.is_v6 && (a.number() ^ b.number()) & leading_ones(bits) == 0
 }
@@ -395,7 +395,7 @@ builtins! {
 mod tests {
     use super::*;
 
-    /// In ascending order.
+    /// Test addresses in ascending order.
     const SORTED: &[&str] = &[
         "0.0.0.0/0",
         "10.0.0.0/8",

@@ -186,7 +186,8 @@ pub(crate) fn write_address(value: &Inet, out: &mut String) {
     }
 }
 
-/// The first of the longest runs of at least two zero words: where it starts and its length.
+/// Returns the start and length of the longest run of at least two zero words in an IPv6 address. In case of a tie,
+/// returns the first.
 fn longest_zeros(words: &[u16; 8]) -> (usize, usize) {
     let mut best = (0, 0);
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! `macaddr` and `macaddr8`.
+//! The MAC address types `macaddr` and `macaddr8`.
 
 use crate::args::{FromDatum, IntoDatum, builtins};
 use crate::compare::generic as op;
@@ -7,12 +7,12 @@ use crate::text::is_c_space;
 use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
 
-/// Six bytes as an argument or result.
+/// A six-byte `macaddr` argument or result.
 type Mac = [u8; 6];
-/// Eight bytes as an argument or result.
+/// An eight-byte `macaddr8` argument or result.
 type Mac8 = [u8; 8];
 
-/// `macaddr`
+/// I/O functions of `macaddr`.
 pub(crate) static MACADDR_IO: TypeIo = TypeIo {
     input: |text, _, _| parse(text)?.into_datum(),
     output: |datum, _, out| {
@@ -29,7 +29,7 @@ pub(crate) static MACADDR_IO: TypeIo = TypeIo {
     },
 };
 
-/// `macaddr8`
+/// I/O functions of `macaddr8`.
 pub(crate) static MACADDR8_IO: TypeIo = TypeIo {
     input: |text, _, _| parse8(text).ok_or_else(|| invalid_syntax("macaddr8", text))?.into_datum(),
     output: |datum, _, out| {
@@ -166,7 +166,8 @@ fn or<const N: usize>(a: [u8; N], b: [u8; N]) -> [u8; N] {
     std::array::from_fn(|at| a[at] | b[at])
 }
 
-/// Keeps the manufacturer's three bytes.
+/// Implements `trunc` for MAC addresses: keeps the first three bytes, which identify the manufacturer, and zeroes the
+/// rest.
 fn trunc<const N: usize>(mac: [u8; N]) -> [u8; N] {
     std::array::from_fn(|at| if at < 3 { mac[at] } else { 0 })
 }

@@ -260,7 +260,7 @@ fn add_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Nume
     Numeric::from_parts(negative(a), weight, dscale, digits)
 }
 
-/// `|a| - |b|`, where the first is greater.
+/// Returns `|a| - |b|`. Requires `|a| > |b|`.
 fn sub_magnitudes(a: &Numeric, b: &Numeric, negative: bool, dscale: i32) -> Numeric {
     if b.digits.is_empty() {
         let kind = if negative { Kind::Negative } else { Kind::Positive };

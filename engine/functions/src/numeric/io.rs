@@ -12,7 +12,7 @@ use crate::{Datum, Env};
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
-/// `numeric`.
+/// I/O functions of `numeric`.
 pub(crate) static NUMERIC_IO: TypeIo = TypeIo {
     input: |text, typmod, _| Ok(Datum::numeric(parse(text)?.apply_typmod(typmod)?)),
     output,
@@ -55,7 +55,7 @@ fn receive(bytes: &[u8]) -> PgResult<Numeric> {
 
 /// Access to the fields of `numeric`'s binary form (PostgreSQL's `numeric_send`), which the stored form also uses.
 impl Numeric {
-    /// Weight, sign and display scale.
+    /// Returns the header fields of the binary form: weight, sign and display scale.
     pub fn header(&self) -> (i16, u16, u16) {
         let sign = match self.kind {
             Kind::Positive => 0,
@@ -74,7 +74,7 @@ impl Numeric {
         self.digits.iter().for_each(|digit| out.extend_from_slice(&digit.to_be_bytes()));
     }
 
-    /// Returns the name of the field that [`Numeric::from_fields`] would reject, if any.
+    /// Returns the name of the field that [`Numeric::from_binary_fields`] would reject, if any.
     #[inline]
     pub(crate) fn malformed_field(sign: u16, dscale: u16, digits: &[u8]) -> Option<&'static str> {
         if !matches!(sign, 0 | SIGN_NEGATIVE | SIGN_NAN | SIGN_POS_INF | SIGN_NEG_INF) {
@@ -95,10 +95,10 @@ impl Numeric {
         value.set_fields(weight, sign, dscale, digits).map(|()| value)
     }
 
-    /// Like [`Numeric::from_fields`], but overwrites `self`.
+    /// Like [`Numeric::from_binary_fields`], but overwrites `self`.
     ///
     /// # Errors
-    /// As [`Numeric::from_fields`].
+    /// As [`Numeric::from_binary_fields`].
     #[inline]
     pub fn set_fields(&mut self, weight: i16, sign: u16, dscale: u16, digits: &[u8]) -> PgResult<()> {
         if let Some(what) = Numeric::malformed_field(sign, dscale, digits) {
@@ -130,7 +130,7 @@ impl Numeric {
 }
 
 /// Whether digits are in the normalized form that [`Numeric`] requires: no leading or trailing zero digits, and only
-/// zeros beyond the display scale. All values that Redoubt has written are.
+/// zeros beyond the display scale. All values that Redoubt has written are in this form.
 #[inline]
 fn is_normalized(digits: &[i16], weight: i32, dscale: i32) -> bool {
     let (Some(&first), Some(&last)) = (digits.first(), digits.last()) else { return false };
@@ -180,7 +180,7 @@ fn from_radix(digits: &[u8], radix: u32) -> PgResult<Numeric> {
     })
 }
 
-/// Digits with at most one point and an optional exponent.
+/// Parses decimal digits with at most one decimal point and an optional exponent.
 fn parse_digits(body: &[u8], negative: bool, text: &str) -> PgResult<Numeric> {
     let malformed = || invalid_syntax("numeric", text);
     let end = body.iter().position(|byte| !byte.is_ascii_digit() && *byte != b'.').unwrap_or(body.len());
@@ -333,7 +333,7 @@ impl Numeric {
         write_magnitude(self.digits.iter().map(|digit| *digit as u16), self.weight, self.dscale, out);
     }
 
-    /// Appends the text form of a finite number, given the fields from [`Numeric::header`] and
+    /// Appends the text form of a finite number, given the fields from [`Numeric::binary_header`] and
     /// [`Numeric::write_digits`].
     pub(crate) fn write_fields(weight: i16, sign: u16, dscale: u16, digits: &[u8], out: &mut Vec<u8>) {
         if sign == SIGN_NEGATIVE {

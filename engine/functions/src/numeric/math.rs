@@ -31,12 +31,12 @@ fn bad_log(message: &str) -> PgError {
     PgError::new(code::INVALID_ARGUMENT_FOR_LOG, message)
 }
 
-/// Clamps a computed result scale.
+/// Returns the scale of a result: the larger of the computed scale and the operand's, limited to the allowed range.
 fn result_scale(computed_scale: i32, operand_scale: i32) -> i32 {
     computed_scale.max(operand_scale).clamp(0, MAX_PRECISION)
 }
 
-/// `10^-scale`.
+/// Returns `10^-scale`, the smallest positive number with `scale` decimals.
 fn unit(scale: i32) -> Numeric {
     let weight = (-scale).div_euclid(DEC_DIGITS);
     let digit = 10i16.pow((-scale).rem_euclid(DEC_DIGITS) as u32);
@@ -116,8 +116,8 @@ impl Numeric {
         }
     }
 
-    /// Like [`Numeric::root_by_quotients`], but iterates on the root's reciprocal `y`, whose step `y + y * (1 - self *
-    /// y * y) / 2` needs no long division.
+    /// Refines an estimate of the square root like [`Numeric::refine_sqrt_by_division`], but iterates on the root's
+    /// reciprocal `y`, whose step `y + y * (1 - self * y * y) / 2` needs no long division.
     fn root_by_products(&self, root: &Self, whole: i32, target: i32) -> PgResult<Self> {
         let before = |correct: &i32| Some(correct / 2 + 2).filter(|fewer| *fewer >= ESTIMATED_DIGITS);
         let steps = Vec::from_iter(std::iter::successors(Some(target), before));

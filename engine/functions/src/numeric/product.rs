@@ -22,7 +22,8 @@ fn add_schoolbook<T: Copy>(a: &[T], b: &[T], sums: &mut [u64], widen: impl Fn(T)
     }
 }
 
-/// Karatsuba's method. A sum of halves is twice as large and half as long, so each level adds one bit to the sums.
+/// Adds the product of `a` and `b` to `sums` by Karatsuba's method. Each level of recursion adds the two halves of a
+/// factor, which doubles the size of its digits and halves their number, so the sums grow by one bit per level.
 fn add_karatsuba(a: &[u64], b: &[u64], sums: &mut [u64]) {
     let (long, short) = if a.len() < b.len() { (b, a) } else { (a, b) };
     if short.len() < KARATSUBA_DIGITS {

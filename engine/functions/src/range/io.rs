@@ -18,7 +18,7 @@ pub(crate) mod flag {
     pub(crate) const UPPER_INFINITE: u8 = 0x10;
 }
 
-/// The flags of a span.
+/// Returns PostgreSQL's range flags for a non-empty range: whether each bound is inclusive or infinite.
 pub(crate) fn flags(span: &Span) -> u8 {
     let of = |bound: &Bound, inclusive, infinite| match bound {
         Bound::Infinite => infinite,

@@ -1,6 +1,7 @@
 //! Functions and operators of ranges and multiranges.
 //!
-//! Both are lists of spans (see `range`), so one function implements an operator for every combination of the two.
+//! Both are represented as lists of non-empty intervals, called spans, so one function implements an operator for every
+//! combination of the two.
 
 use crate::aggregate::{AggState, Finals, InternalState, Transitions};
 use crate::args::{DateArg, TimestampArg, TimestampTzArg, arg, builtins};
@@ -212,7 +213,7 @@ fn union(a: &RangeValue, b: &RangeValue) -> PgResult<Datum> {
     Ok(merge(a, b))
 }
 
-/// `range_merge`: the smallest range that contains both.
+/// Implements `range_merge`: returns the smallest range that contains both arguments.
 fn merge(a: &RangeValue, b: &RangeValue) -> Datum {
     let spans = a.spans.iter().chain(&b.spans).cloned();
     let both = spans.reduce(|a_span, b_span| covering_span(&a_span, &b_span, a.order()));
@@ -301,7 +302,7 @@ fn unnest(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
 
 pub(crate) static SET_RETURNING: SrfTable = &[("multirange_unnest", unnest)];
 
-/// The state of `range_agg`: the spans of all rows so far.
+/// The state of `range_agg`: the non-empty ranges of all input rows so far.
 #[derive(Clone, Default)]
 struct RangeAggState {
     spans: Vec<Span>,

@@ -6,7 +6,7 @@ use redoubt_error::PgResult;
 use regex_syntax::hir::Look;
 
 impl Parser {
-    /// A sequence up to the end, or to the `\)` that closes a group.
+    /// Parses a sequence of atoms in basic syntax, up to the end of the pattern or the `\)` that closes a group.
     pub(crate) fn basic_branch(&mut self, in_group: bool) -> PgResult<NodeId> {
         let mut parts = Vec::new();
         // A star at the beginning, or after an anchor there, is an ordinary character.
@@ -46,7 +46,8 @@ impl Parser {
         })
     }
 
-    /// One atom, and whether it is a constraint, which cannot be repeated.
+    /// Parses one atom in basic syntax. Also returns whether it is a zero-width constraint such as `^`, which cannot be
+    /// repeated.
     fn basic_atom(&mut self, c: char, is_start: bool, may_repeat: bool) -> PgResult<(NodeId, bool)> {
         let look = |parser: &mut Self, look| Ok((parser.tree.push(Node::Look(look)), true));
         let id = match c {

@@ -14,15 +14,15 @@ pub(crate) fn single_char(c: char) -> ClassUnicode {
     ranges(&[(c, c)])
 }
 
-/// Adds the other case of letters.
+/// Extends a character class with the upper and lower case forms of its letters.
 pub(crate) fn fold_case(mut class: ClassUnicode, letters: CtypeRules) -> ClassUnicode {
     let cases = letters.cased_chars_in(&class).into_iter().flat_map(|c| [letters.lower(c), letters.upper(c)]);
     class.union(&ClassUnicode::new(cases.map(|c| ClassUnicodeRange::new(c, c))));
     class
 }
 
-/// The classes that have more members when all Unicode letters count. Digits of other scripts count as letters, and
-/// non-breaking spaces as punctuation.
+/// The named character classes that contain non-ASCII characters in a Unicode locale, with their definitions. Digits of
+/// other scripts count as letters, and non-breaking spaces as punctuation.
 const UNICODE_CLASSES: &[(&str, &str)] = &[
     ("alnum", r"\p{Alphabetic}\p{Nd}"),
     ("alpha", r"\p{Alphabetic}\p{Nd}--0-9"),
@@ -35,8 +35,8 @@ const UNICODE_CLASSES: &[(&str, &str)] = &[
     ("word", r"\p{Alphabetic}\p{Nd}_"),
 ];
 
-/// Returns the definition of a class for the provider `builtin`, which follows annex C of Unicode Technical Standard
-/// #18.
+/// Returns the definition of a named character class under the collation provider `builtin`, which follows annex C of
+/// Unicode Technical Standard #18.
 fn builtin_class(name: &str, is_posix: bool) -> Option<&'static str> {
     Some(match (name, is_posix) {
         ("alnum", true) => r"\p{Alphabetic}0-9",
@@ -56,7 +56,7 @@ fn builtin_class(name: &str, is_posix: bool) -> Option<&'static str> {
     })
 }
 
-/// A named class: `alpha`, `digit`, ...
+/// Returns the character class with a name such as `alpha` or `digit`.
 fn named_class(name: &str, letters: CtypeRules) -> Option<ClassUnicode> {
     if letters == CtypeRules::Unicode
         && let Some((_, set)) = UNICODE_CLASSES.iter().find(|(known, _)| *known == name)
@@ -87,7 +87,7 @@ fn named_class(name: &str, letters: CtypeRules) -> Option<ClassUnicode> {
     })
 }
 
-/// `\d`, `\s`, `\w` and their complements.
+/// Returns the character class for the escape `\d`, `\s` or `\w`, or for one of their complements.
 pub(crate) fn class_escape(c: char, letters: CtypeRules) -> Option<ClassUnicode> {
     let name = match c.to_ascii_lowercase() {
         'd' => "digit",
@@ -209,7 +209,7 @@ enum Element {
 }
 
 impl Parser {
-    /// A bracket expression; the opening bracket has been read.
+    /// Parses a bracket expression whose opening bracket has already been consumed.
     pub(crate) fn bracket(&mut self) -> PgResult<ClassUnicode> {
         let negated = self.eat('^');
         let mut class = ClassUnicode::empty();
@@ -306,7 +306,7 @@ impl Parser {
         }
     }
 
-    /// The text between `[:` and `:]` and the like.
+    /// Parses the name inside `[:name:]`, `[.name.]` or `[=name=]`. `mark` is the colon, dot or equals sign.
     fn delimited(&mut self, mark: char) -> PgResult<String> {
         self.at += 1;
         let mut name = String::new();

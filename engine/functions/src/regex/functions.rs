@@ -196,7 +196,7 @@ fn start_offset(text: &str, start: i32) -> PgResult<Option<usize>> {
     })
 }
 
-/// `regexp_replace(ctx, text, pattern, replacement, start [, n [, flags]])`.
+/// Implements `regexp_replace(text, pattern, replacement, start [, n [, flags]])`.
 fn regexp_replace_extended(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, pattern, replacement): (&str, &str, &str) = (arg(args, 0)?, arg(args, 1)?, arg(args, 2)?);
     let start = start_offset(text, arg(args, 3)?)?;
@@ -249,8 +249,8 @@ fn regexp_match_flags(ctx: &CallContext<'_>, text: &str, pattern: &str, options:
     first_match(ctx, text, pattern, options.flags)
 }
 
-/// All matches in order. Splitting ignores empty matches at the end of the text and right after
-/// another match.
+/// Returns all matches in order. With `splitting`, empty matches at the end of the text or right after another match
+/// are ignored.
 fn all_matches(
     text: &str,
     regex: &Regex,
@@ -289,7 +289,7 @@ fn regexp_matches(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Rows> {
     Ok(Box::new(rows.into_iter()))
 }
 
-/// The pieces between matches.
+/// Splits a text at the matches of a pattern, and returns the pieces between them.
 fn split(ctx: &CallContext<'_>, args: &[Datum], function: &str) -> PgResult<Vec<Datum>> {
     let (text, pattern): (&str, &str) = (arg(args, 0)?, arg(args, 1)?);
     let flags = options_without_global(if args.len() > 2 { arg(args, 2)? } else { "" }, function)?;
@@ -411,7 +411,7 @@ fn regexp_substr(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     Ok(range.map_or(Datum::Null, |range| Datum::text(&text[range])))
 }
 
-/// Turns an SQL regular expression (SIMILAR TO) into an advanced one.
+/// Translates a SIMILAR TO pattern to a POSIX-style (advanced) regular expression.
 fn similar_to_escape(pattern: &str, escape: Option<&str>) -> PgResult<String> {
     let escape = match escape {
         None => Some('\\'),

@@ -8,7 +8,7 @@ use crate::regex::syntax_tree::{Node, NodeId, Preference, Tree};
 use regex_syntax::hir::{ClassUnicode, Look};
 use std::ops::Range;
 
-/// Longer expressions are left to the automata.
+/// The maximum number of steps in a greedy matcher. Longer expressions use the general, automaton-based algorithm.
 const MAX_STEPS: usize = 256;
 
 /// An expression compiled to a list of steps.

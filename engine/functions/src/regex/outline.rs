@@ -1,4 +1,4 @@
-//! Derives *outlines* from an expression: sequences of characters that a matching text must contain, for index
+//! Extracts from a regular expression the sequences of literal characters that a matching text must contain, for index
 //! searches.
 
 use crate::regex::long_patterns::LONG_PATTERN_BYTES;
@@ -15,12 +15,13 @@ const MAX_CLASS_CHARS: usize = 4;
 /// The maximum number of characters copied before the analysis is abandoned.
 const MAX_WORK: usize = 1 << 20;
 
-/// A case-insensitive pattern of characters. `None` matches any number of any characters, and a space also matches the
-/// start or end of a line.
+/// A simplified, case-insensitive pattern of literal characters and wildcards, derived from a regular expression.
+/// `None` matches any number of any characters, and a space also matches the start or end of a line.
 pub type Outline = Vec<Option<char>>;
 
-/// Returns outlines such that every matching text fits at least one of them, under any collation. They constrain only
-/// ASCII characters. A malformed expression gives an outline that fits everything.
+/// Simplifies a regular expression to patterns of literal characters and wildcards. Under any collation, every text
+/// that matches the expression fits at least one of the patterns. They constrain only ASCII characters. A malformed
+/// expression gives a pattern that fits everything.
 pub fn regex_outlines(pattern: &str, ignore_case: bool) -> Vec<Outline> {
     if pattern.len() > LONG_PATTERN_BYTES {
         return match_anything();
@@ -48,7 +49,8 @@ struct Outliner<'t> {
 }
 
 impl Outliner<'_> {
-    /// Returns the outlines of exactly the text that a node matches, or `None` if the work limit is exceeded.
+    /// Returns the literal patterns that describe exactly the text that a node matches, or `None` if the work limit is
+    /// exceeded.
     fn outline_node(&mut self, id: NodeId) -> Option<Vec<Outline>> {
         let tree = self.tree;
         match &tree.nodes[id] {

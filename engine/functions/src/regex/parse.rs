@@ -17,9 +17,9 @@ pub(crate) struct Flags {
     pub(crate) flavor: Flavor,
     pub(crate) ignore_case: bool,
     pub(crate) letters: CtypeRules,
-    /// A dot and negated brackets do not match newlines.
+    /// Whether `.` and negated bracket expressions do not match a newline.
     pub(crate) newline_stops: bool,
-    /// `^` and `$` match at newlines.
+    /// Whether `^` and `$` also match after and before a newline.
     pub(crate) newline_anchors: bool,
     /// Whether whitespace and comments in the pattern are ignored (expanded syntax).
     pub(crate) expanded: bool,
@@ -31,7 +31,7 @@ pub(crate) enum Flavor {
     Advanced,
     Extended,
     Basic,
-    /// A plain string.
+    /// The pattern is a literal string without special characters.
     Literal,
 }
 
@@ -335,7 +335,7 @@ impl Parser {
         if self.flags.newline_anchors { Look::EndLF } else { Look::End }
     }
 
-    /// Whether a group can be referred to.
+    /// Whether a capturing group's closing parenthesis has been parsed, so that a back reference to it is valid.
     pub(crate) fn is_closed(&self, group: usize) -> bool {
         group.checked_sub(1).and_then(|at| self.closed.get(at)) == Some(&true)
     }

@@ -53,7 +53,7 @@ pub(crate) enum Node {
     },
 }
 
-/// Precomputed properties of a node, which dissection needs for every text.
+/// Precomputed properties of a node. They are needed each time the capture groups of a match are searched for.
 #[derive(Clone, Copy, Debug)]
 struct NodeProperties {
     preference: Preference,

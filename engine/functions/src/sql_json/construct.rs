@@ -81,7 +81,8 @@ fn array(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-/// JSON(). The argument is already a valid `json`, so only WITH UNIQUE KEYS needs checking.
+/// Implements the constructor `JSON()`. The argument is already a valid `json`, so only WITH UNIQUE KEYS needs
+/// checking.
 fn json_parse(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     if arg(args, 1)? && !has_unique_keys(&parse(arg(args, 0)?, Escapes::Decode)?) {
         return Err(duplicate_key(None));

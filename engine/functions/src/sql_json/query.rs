@@ -15,8 +15,8 @@ pub(crate) static BUILTINS: &[(&str, ScalarFn)] = &[(super::QUERY, |ctx, args| {
     call.prepare_clause(0)?.value(call.document)
 })];
 
-/// Takes the arguments of a query function, and returns true if ON EMPTY applies, false if ON ERROR does, and otherwise
-/// NULL.
+/// Determines which fallback clause applies to a call of JSON_EXISTS, JSON_QUERY or JSON_VALUE with these arguments.
+/// Returns true for ON EMPTY, false for ON ERROR, and NULL for neither.
 ///
 /// # Errors
 /// Returns errors that ON ERROR cannot handle.
@@ -30,7 +30,7 @@ pub fn fallback_needed(ctx: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum>
     }
 }
 
-/// The arguments of one call.
+/// The decoded arguments of one call of JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE.
 pub(super) struct Call<'a> {
     ctx: &'a CallContext<'a>,
     pub(super) document: Option<&'a Jsonb>,

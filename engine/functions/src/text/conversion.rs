@@ -26,7 +26,8 @@ impl Encoding {
     const MULE_INTERNAL: Encoding = Encoding(7);
     const BIG5: Encoding = Encoding(36);
     const SHIFT_JIS_2004: Encoding = Encoding(41);
-    /// The first of the encodings in which the second byte of a character may look like ASCII.
+    /// Shift JIS. It has the lowest number among the encodings in which the second byte of a character may look like
+    /// ASCII.
     const SJIS: Encoding = Encoding(35);
 
     /// Looks up an encoding by name or alias, ignoring case and punctuation.

@@ -1,4 +1,4 @@
-//! `unistr`: a text with Unicode escapes.
+//! The function `unistr`, which decodes the Unicode escapes in a text.
 
 use crate::args::builtins;
 use redoubt_error::{PgError, PgResult, code};

@@ -12,8 +12,8 @@ const SHORT_PATTERN_BYTES: usize = 32;
 /// The result of matching a text against the rest of a pattern.
 enum MatchResult<'a> {
     Match,
-    /// The text matched up to a `%`. Holds the remaining text and the pattern after the `%`. Starting later in the text
-    /// cannot do better.
+    /// The text matched the pattern up to a `%`. The fields are the remaining text and the pattern after the `%`. An
+    /// earlier `%` need not be retried, because starting later in the text cannot help the rest to match.
     Percent(&'a [u8], &'a [u8]),
     /// There is no match at this position, but there may be one at a later position.
     Mismatch,
@@ -182,7 +182,7 @@ fn bad_escape() -> PgError {
         .hint("Escape string must be empty or one character.")
 }
 
-/// `LIKE ... ESCAPE`: rewrites a pattern so that the backslash escapes.
+/// Implements `LIKE ... ESCAPE` by rewriting a pattern to use the backslash as its escape character.
 fn like_escape(pattern: &str, escape: &str) -> PgResult<String> {
     let mut chars = escape.chars();
     let (escape, more) = (chars.next(), chars.next());

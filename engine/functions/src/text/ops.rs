@@ -25,7 +25,7 @@ pub(crate) fn text_cmp(a: &str, b: &str) -> i32 {
     byte_difference(a.as_bytes(), b.as_bytes())
 }
 
-/// As C's `strncmp`, which sees a zero byte at the end of the shorter name.
+/// Compares two `name` values like C's `strncmp`, treating the shorter one as if it ended with a zero byte.
 pub(crate) fn name_cmp(a: &str, b: &str) -> i32 {
     let bytes = |name: &str| name.bytes().chain([0]).collect::<Vec<u8>>();
     byte_difference(&bytes(a), &bytes(b))
@@ -89,7 +89,7 @@ fn octet_length(text: &str) -> i32 {
     text.len() as i32
 }
 
-/// `||`.
+/// Concatenates two strings (the operator `||`).
 fn concat(a: &str, b: &str) -> PgResult<Arc<str>> {
     crate::limits::reserve_for_string(a.len() + b.len() + 4)?;
     let mut joined = String::with_capacity(a.len() + b.len());
@@ -210,7 +210,7 @@ fn starts_with(ctx: &CallContext<'_>, text: &str, prefix: &str) -> PgResult<bool
     Ok(text.starts_with(prefix))
 }
 
-/// `54000` for strings that would not fit in a gigabyte.
+/// Returns the `54000` error for a string that would exceed one gigabyte.
 #[cold]
 fn too_large() -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, "requested length too large")

@@ -9,8 +9,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::keywords::needs_quoting;
 use std::borrow::Cow;
 
-/// Quotes an identifier where the grammar needs it: anything but lower-case letters, digits and
-/// underscores, and keywords that are not unreserved.
+/// Quotes an identifier if the grammar requires it: if it contains anything but lower-case letters, digits and
+/// underscores, or if it is a keyword other than an unreserved one.
 pub fn quote_identifier(name: &str) -> Cow<'_, str> {
     let plain_start = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
     let plain =
@@ -105,9 +105,9 @@ fn invalid_parameter(message: impl Into<String>) -> PgError {
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
 }
 
-/// One parsed conversion of a format string.
+/// One parsed specifier of a `format()` string, such as `%1$s`.
 struct Conversion {
-    /// One-based argument, when written as `n$`.
+    /// The one-based position of the argument, if the specifier gives one as `n$`.
     argument: Option<i32>,
     align_left: bool,
     width: Width,
@@ -116,11 +116,11 @@ struct Conversion {
 
 enum Width {
     Literal(i32),
-    /// `*`: the next argument, or the one named by `*n$`.
+    /// The width comes from an argument: the next one for `*`, or the one at position `n` for `*n$`.
     Argument(Option<i32>),
 }
 
-/// Reads conversions out of a format string.
+/// A parser for the `%` specifiers of a `format()` string.
 struct FormatParser<'a> {
     rest: &'a str,
 }

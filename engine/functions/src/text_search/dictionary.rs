@@ -35,7 +35,8 @@ enum Template {
         case_sensitive: bool,
     },
     Thesaurus(Box<Thesaurus>),
-    /// A filtering dictionary: an extension's function from `text` to a `text[]` with the changed token, or to NULL.
+    /// A filtering dictionary, implemented by an extension's function. The function takes a token as `text`, and
+    /// returns a `text[]` with the changed token, or NULL.
     Filter(ScalarFn),
 }
 
@@ -43,8 +44,8 @@ enum Template {
 #[derive(Clone)]
 pub(crate) struct WordLexeme {
     pub text: String,
-    /// The number of the variant that the lexeme belongs to. A word may have several variants, each with several
-    /// consecutive lexemes.
+    /// Which alternative analysis of the word this lexeme belongs to (PostgreSQL's `nvariant`). A word may have
+    /// several, each with several consecutive lexemes.
     pub variant: usize,
     /// Whether the lexeme matches as a prefix in a query.
     pub prefix: bool,

@@ -20,7 +20,7 @@ use std::ops::Range;
 
 const MAX_MARK_BYTES: usize = 32_767;
 
-/// One call's configuration, query and options.
+/// Generates the headlines of one `ts_headline` call, from its text search configuration, query and options.
 pub(crate) struct HeadlineGenerator<'a> {
     ctx: &'a CallContext<'a>,
     config: Oid,
@@ -52,7 +52,8 @@ struct HeadlineToken<'a> {
 }
 
 impl HeadlineToken<'_> {
-    /// Whether the token is a compound, whose parts follow it and are shown instead of it.
+    /// Whether the token is a URL or a hyphenated word. The parts of such a token follow it, and are shown instead of
+    /// it.
     fn is_compound(&self) -> bool {
         matches!(self.kind, Kind::Url | Kind::AsciiHyphenated | Kind::Hyphenated | Kind::NumHyphenated)
     }

@@ -44,8 +44,8 @@ pub(crate) trait Document {
     fn find(&self, word: &QueryWord) -> PhraseMatch;
 }
 
-/// A `tsvector` that checks for interrupts, and reports no more matches once one is pending. The check is needed
-/// because each prefix in a query may match all of its lexemes.
+/// A wrapper around a `tsvector` that checks for interrupts during matching, and reports no more matches once one is
+/// pending. Matching can be slow, because each prefix word in a query may match all of the vector's lexemes.
 struct InterruptibleVector<'v> {
     vector: &'v TsVector,
     interrupt: OnceCell<PgError>,

@@ -237,7 +237,8 @@ impl<'a> Tokens<'a> {
         self.text.len() - self.text[at..].trim_start_matches(belongs).len()
     }
 
-    /// Like `skip_while`, but returns `None` unless at least one character matches.
+    /// Returns the offset after the run of characters from `at` that satisfy the predicate, or `None` if the run is
+    /// empty.
     fn skip_at_least_one(&self, at: usize, belongs: impl Fn(char) -> bool) -> Option<usize> {
         Some(self.end_of_run(at, belongs)).filter(|end| *end > at)
     }

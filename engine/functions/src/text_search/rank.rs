@@ -18,17 +18,18 @@ const WEIGHTS: [f32; 4] = [0.1, 0.2, 0.4, 1.0];
 
 /// Bits of the argument `normalization`.
 mod method {
-    /// Divide by 1 + the logarithm of the length.
+    /// Normalization flag: divide the rank by 1 + the logarithm of the document's length.
     pub(super) const LOG_LENGTH: i32 = 1;
-    /// Divide by the length.
+    /// Normalization flag: divide the rank by the document's length.
     pub(super) const LENGTH: i32 = 2;
-    /// Divide by the mean harmonic distance between covers.
+    /// Normalization flag: divide the rank by the mean harmonic distance between covers, the shortest ranges of text
+    /// that satisfy the query.
     pub(super) const COVER_DISTANCE: i32 = 4;
-    /// Divide by the number of lexemes.
+    /// Normalization flag: divide the rank by the number of lexemes.
     pub(super) const LEXEMES: i32 = 8;
-    /// Divide by 1 + the logarithm of the number of lexemes.
+    /// Normalization flag: divide the rank by 1 + the logarithm of the number of lexemes.
     pub(super) const LOG_LEXEMES: i32 = 16;
-    /// Divide the rank by itself + 1.
+    /// Normalization flag: divide the rank by itself + 1.
     pub(super) const RANK_PLUS_ONE: i32 = 32;
 }
 
@@ -201,9 +202,9 @@ struct Entry {
 
 /// The query words that occur in a range of the text, with their positions.
 struct CoverCandidate<'q> {
-    /// The query words with their indexes, sorted by address.
+    /// The query words with their indexes, sorted by memory address for binary search.
     words: Vec<(&'q QueryWord, usize)>,
-    /// Positions per word, unordered.
+    /// For each query word, the positions at which it occurs in the range, in no particular order.
     seen: Vec<Vec<i32>>,
 }
 
@@ -261,15 +262,16 @@ fn entries_of(vector: &TsVector, words: &[&QueryWord]) -> PgResult<Vec<Entry>> {
     Ok(entries)
 }
 
-/// A minimal range of the text that satisfies the query, given by its first and last entries.
+/// A minimal range of the text that satisfies the query, given by the indexes of its first and last [`QueryHit`].
 struct Cover {
     first: usize,
     last: usize,
-    /// The entry at which the search for the next cover starts.
+    /// The index of the query hit at which the search for the next matching range starts.
     next: usize,
 }
 
-/// Finds the first cover that begins at or after entry `start`.
+/// Finds the first minimal range of text that satisfies the query (a cover), starting at or after the query hit with
+/// index `start`.
 fn next_cover(
     entries: &[Entry],
     node: &Node,

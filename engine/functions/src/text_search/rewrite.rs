@@ -17,7 +17,7 @@ const MAX_HEIGHT: usize = 10_000;
 /// A query tree with n-ary operators, whose operands are listed from right to left.
 enum Term {
     Word(QueryWord),
-    /// An operator and its operands. A `Join` of `None` means `!`.
+    /// An operator and its operands. An operator of `None` means negation (`!`).
     Operator(Option<Join>, Vec<Term>),
 }
 
@@ -77,7 +77,7 @@ impl Term {
         Term::Operator(join, operands)
     }
 
-    /// Compares two terms in PostgreSQL's order, ignoring weights and prefix flags.
+    /// Compares two subqueries in PostgreSQL's order, ignoring weights and prefix flags.
     #[recursive::recursive]
     fn order(&self, other: &Term) -> Ordering {
         let rank = |join: &Option<Join>| match join {
@@ -121,8 +121,8 @@ impl Rule<'_> {
         Ok(self.substitute.0.as_ref().map(Term::from_node))
     }
 
-    /// Applies the rule to a term. Substituted parts are not searched again, and an operator is removed when its last
-    /// operand is.
+    /// Applies the rule to a subquery. Substituted parts are not searched again, and an operator is removed when its
+    /// last operand is.
     #[recursive::recursive]
     fn apply(&mut self, term: Term) -> PgResult<Option<Term>> {
         if term.order(&self.target).is_eq() {

@@ -53,8 +53,8 @@ impl Thesaurus {
         Ok(Thesaurus { subdictionary, edges, substitutes })
     }
 
-    /// Finds the longest sample phrase that the words begin with. Returns the label of its last word, and its
-    /// substitute.
+    /// Finds the longest of the thesaurus's sample phrases that `words` begins with. Returns the number that `words`
+    /// pairs with the phrase's last word, and the phrase's substitute.
     pub(super) fn replace<'t>(
         &self,
         letters: CtypeRules,

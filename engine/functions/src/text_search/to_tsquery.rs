@@ -14,7 +14,7 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 enum DraftQuery {
     Stop,
     Word(QueryWord),
-    /// Negation. The last field of each operator variant is its height.
+    /// A negated subquery, and the height of this node in the query tree.
     Not(Operand<DraftQuery>, usize),
     Join(Join, Operand<DraftQuery>, Operand<DraftQuery>, usize),
 }
@@ -25,8 +25,8 @@ impl DraftQuery {
     }
 }
 
-/// Returns the height of an operator over an operand of this height, and reserves memory for the stack needed to
-/// traverse it, which the allocator does not count.
+/// Returns the tree height of an operator whose operand has this height. It also reserves the stack memory needed to
+/// traverse that tree, because the allocator does not count stack memory.
 fn reserve_parent_level(operand_height: usize) -> PgResult<usize> {
     const LEVEL_BYTES: usize = 512;
     let height = parent_height(operand_height)?;

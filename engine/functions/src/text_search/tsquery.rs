@@ -11,8 +11,8 @@ use redoubt_error::{PgError, PgResult, Severity, code};
 
 /// How deeply a query may nest.
 const MAX_DEPTH: usize = 1000;
-/// The maximum height of a query tree. A chain of operators has no nesting in its text, but every traversal of it
-/// recurses.
+/// The maximum height of a query tree. It is separate from the limit on nested parentheses, because a long chain of
+/// operators has no nesting in its text but still makes every traversal recurse.
 const MAX_HEIGHT: usize = 1 << 19;
 
 /// A `tsquery`; `None` is the empty one.
@@ -69,7 +69,7 @@ const NOT_NUMBER: u8 = 1;
 const KIND_WORD: u8 = 1;
 const KIND_OPERATOR: u8 = 2;
 
-/// `tsquery`
+/// I/O functions of `tsquery`.
 pub(crate) static TSQUERY_IO: TypeIo = TypeIo {
     input: |text, _, env| parse(text, env).map(TsQuery::into_datum),
     output: |datum, _, out| {
@@ -180,7 +180,7 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    /// `<->` or `<N>`.
+    /// Parses a phrase operator, `<->` or `<N>`, if one comes next, and returns its distance.
     fn distance(&mut self) -> PgResult<Option<u16>> {
         let Some(inner) = self.rest.strip_prefix('<') else { return Ok(None) };
         let (distance, behind) = match inner.strip_prefix('-') {
@@ -253,7 +253,7 @@ pub(crate) fn parent_height(height: usize) -> PgResult<usize> {
     if height < MAX_HEIGHT { Ok(height + 1) } else { Err(too_deep()) }
 }
 
-/// `22023`: a distance out of range.
+/// Returns the `22023` error for a phrase operator whose distance is out of range.
 pub(crate) fn bad_distance() -> PgError {
     let message = "distance in phrase operator must be an integer value between zero and 16384 inclusive";
     PgError::new(code::INVALID_PARAMETER_VALUE, message)
@@ -297,7 +297,8 @@ fn write(node: &Node, parent: u8, right_of_phrase: bool, out: &mut String) {
     }
 }
 
-/// PostgreSQL's "legacy" CRC-32: the table of the reflected polynomial, used as if it were not.
+/// Computes PostgreSQL's "legacy" CRC-32, which uses the lookup table of the bit-reflected algorithm with the shifts of
+/// the non-reflected one.
 pub(crate) fn legacy_crc(text: &str) -> u32 {
     let entry = |index: u32| {
         (0..8).fold(index, |crc, _| if crc & 1 == 1 { crc >> 1 ^ 0xEDB8_8320 } else { crc >> 1 })
@@ -427,7 +428,8 @@ impl TsQuery {
         self.0.as_ref().map_or(0, Node::count)
     }
 
-    /// The binary form, which is also the stored one: operators before their operands, the right one first.
+    /// Serializes the query to its binary form, which is also the stored one. Each operator precedes its operands, and
+    /// the right operand comes first.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = (self.count() as u32).to_be_bytes().to_vec();
         if let Some(node) = &self.0 {

@@ -40,7 +40,7 @@ pub struct TsVector {
     pub lexemes: Vec<Lexeme>,
 }
 
-/// `tsvector`
+/// I/O functions of `tsvector`.
 pub(crate) static TSVECTOR_IO: TypeIo = TypeIo {
     input: |text, _, _| TsVector::parse(text).map(TsVector::into_datum),
     output: |datum, _, out| {

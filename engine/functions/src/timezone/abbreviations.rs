@@ -5,7 +5,8 @@
 pub(crate) enum AbbreviationDef {
     /// Seconds east of UTC, and whether it is daylight saving time.
     Fixed(i32, bool),
-    /// The offset that the abbreviation had in the named zone at the time in question.
+    /// An abbreviation whose offset has changed over time. It is looked up in the named zone for the date and time
+    /// being parsed.
     Dynamic(&'static str),
 }
 

@@ -6,7 +6,7 @@ use crate::timezone::LocalTimeType;
 /// The rule assumed for a zone that has daylight saving time but specifies no rule: that of the United States.
 const DEFAULT_RULE: &str = "M3.2.0,M11.1.0";
 
-/// A parsed specification.
+/// A parsed POSIX time zone specification, such as `CET-1CEST,M3.5.0,M10.5.0/3`.
 pub(crate) struct PosixZone {
     pub(crate) standard: LocalTimeType,
     pub(crate) daylight: Option<Daylight>,
@@ -19,7 +19,7 @@ pub(crate) struct Daylight {
     end: Rule,
 }
 
-/// A day of the year and a time of that day.
+/// When daylight saving time starts or ends: a day of the year and a local time on that day.
 struct Rule {
     day: RuleDay,
     /// Seconds after local midnight; may be negative or beyond a day.
@@ -74,7 +74,8 @@ impl<'a> Reader<'a> {
         (min..=max).contains(&value).then_some(value)
     }
 
-    /// `[+-]hh[:mm[:ss]]` in seconds; hours up to a week, as RFC 8536 extends POSIX.
+    /// Parses `[+-]hh[:mm[:ss]]` and returns it in seconds. The hours may go up to a week, which is RFC 8536's
+    /// extension of POSIX.
     fn signed_time(&mut self) -> Option<i32> {
         let negative = self.eat('-');
         if !negative {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
-/// A type's metadata. The fields have the meanings and names of `pg_type`'s columns, without the `typ` prefix.
+/// A type's metadata. Most fields correspond to the columns of `pg_type`, whose names have the prefix `typ`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypeInfo {
     /// The type's OID.
@@ -15,9 +15,11 @@ pub struct TypeInfo {
     pub name: Cow<'static, str>,
     /// The size in bytes, or -1 for a variable length, or -2 for a C string.
     pub len: i16,
-    /// Whether PostgreSQL passes the type by value. `RowDescription` shows clients only `len`, not this.
+    /// Whether PostgreSQL passes the type by value (`typbyval`). Clients do not see this in `RowDescription`, which
+    /// reports only the type's length.
     pub byval: bool,
-    /// `b`ase, `c`omposite, `d`omain, `e`num, `p`seudo, `r`ange or `m`ultirange.
+    /// The kind of type: `b` for base, `c` for composite, `d` for domain, `e` for enum, `p` for pseudo-type, `r` for
+    /// range or `m` for multirange.
     pub typtype: char,
     /// The type category, which guides implicit casts.
     pub category: char,
@@ -27,7 +29,7 @@ pub struct TypeInfo {
     pub delim: char,
     /// Alignment in PostgreSQL's tuples: `c`, `s`, `i` or `d`.
     pub align: char,
-    /// `p`lain, `e`xternal, `m`ain or e`x`tended.
+    /// The TOAST storage strategy: `p` for plain, `e` for external, `m` for main or `x` for extended.
     pub storage: char,
     /// Element type of an array (or of a fixed-length type that can be subscripted), or 0.
     pub elem: Oid,
@@ -39,17 +41,17 @@ pub struct TypeInfo {
     pub typmod: i32,
     /// `pg_class` OID of a composite type's relation, or 0.
     pub relation: Oid,
-    /// `typinput`.
+    /// The OID of the type's input function (`typinput`).
     pub input: Oid,
-    /// `typoutput`.
+    /// The OID of the type's output function (`typoutput`).
     pub output: Oid,
-    /// `typreceive`, or 0.
+    /// The OID of the type's binary input function (`typreceive`), or 0.
     pub receive: Oid,
-    /// `typsend`, or 0.
+    /// The OID of the type's binary output function (`typsend`), or 0.
     pub send: Oid,
-    /// `typmodin`, or 0.
+    /// The OID of the type modifier input function (`typmodin`), or 0.
     pub modin: Oid,
-    /// `typmodout`, or 0.
+    /// The OID of the type modifier output function (`typmodout`), or 0.
     pub modout: Oid,
     /// The type's default collation, or 0 when it is not collatable.
     pub collation: Oid,

@@ -62,7 +62,8 @@ fn instruction(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     }
 }
 
-/// XMLROOT. Without a third argument, `standalone` is left unchanged.
+/// Implements XMLROOT, which sets the version and the `standalone` property in a value's XML declaration. Without a
+/// third argument, `standalone` is left unchanged.
 fn root(_: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Some((old, body)) = arg::<Option<&str>>(args, 0)?.map(Declaration::split) else {
         return Ok(Datum::Null);

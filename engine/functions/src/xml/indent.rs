@@ -7,7 +7,7 @@ use quick_xml::Reader;
 use quick_xml::events::Event;
 use redoubt_error::{PgError, PgResult};
 
-/// Deeper elements are indented no further.
+/// The maximum indentation level. Elements nested more deeply are not indented any further.
 const MAX_LEVEL: usize = 30;
 
 /// Formats a well-formed text with each element on its own line, except inside elements that contain text.

@@ -60,11 +60,11 @@ struct Parser<'t> {
     has_top_level_text: bool,
     /// Whether parsing has stopped, because nothing after the last error can be interpreted.
     is_stopped: bool,
-    /// The internal entities, if there is a document type declaration. Any other entity is then assumed to be declared
-    /// externally.
+    /// The entities defined inside the document type declaration, or `None` if the document has no such declaration. If
+    /// it has one, any other entity is assumed to be declared externally.
     entities: Option<HashMap<&'t str, &'t str>>,
     budget_bytes: usize,
-    /// Name, offset and node of the elements that are open.
+    /// The elements whose end tag has not been read yet: each one's name, offset in the text and node index.
     open: Vec<(&'t str, usize, usize)>,
     /// The namespace declarations in scope for each prefix, the innermost last.
     prefixes: HashMap<String, Vec<usize>>,
@@ -158,7 +158,8 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// Handles text or an additional element, which a document cannot have at the top level.
+    /// Checks text or an additional root element that appears at the top level. That is an error in a document, but is
+    /// allowed in XML content.
     fn check_top_level_content(&mut self, at: usize) {
         match (self.open.is_empty(), self.is_document, self.has_root) {
             (false, ..) => {}
@@ -356,7 +357,7 @@ fn is_space(c: char) -> bool {
     c.is_ascii_whitespace()
 }
 
-/// Any character beyond ASCII counts as a letter.
+/// Whether a character may appear in an XML name. Any non-ASCII character counts as a letter.
 pub(super) fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | ':' | '-' | '.' | '\u{80}'..)
 }

@@ -6,8 +6,8 @@ use std::collections::HashSet;
 use std::iter::successors;
 
 pub(super) const XML_NAMESPACE: &str = "http://www.w3.org/XML/1998/namespace";
-/// The index of the node that declares the prefix `xml`. The root precedes it, and its value serves as the empty
-/// namespace.
+/// The index of the node that declares the built-in namespace prefix `xml`. Node 0 is the root, whose value serves as
+/// the URI of names that have no namespace.
 const XML_DECLARATION: usize = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Document {
         out
     }
 
-    /// An element's start tag without the closing bracket.
+    /// Writes an element's start tag without the closing angle bracket.
     pub(super) fn open_tag(&self, at: usize, inherited: &[usize], out: &mut String) {
         out.extend(["<", &self.nodes[at].name]);
         let declarations = self.attached_nodes(at, Kind::Namespace).chain(inherited.iter().copied());

@@ -82,7 +82,8 @@ fn glibc_keys_agree_with_comparisons_and_round_trip() {
     }
 }
 
-/// The weights come from ICU4X, `regex-syntax`, `encoding_rs` and the standard library, so an upgrade of any may change them.
+/// Checks that glibc sort keys never change. The weights come from ICU4X, `regex-syntax`, `encoding_rs` and the
+/// standard library, so upgrading any of them could change the keys.
 #[test]
 fn glibc_keys_are_stable_for_each_version() {
     let mut words = vec![String::new()];

@@ -20,7 +20,7 @@ use redoubt_functions::{
     types,
 };
 
-/// Session settings under which both sides run.
+/// Session settings that are applied both to the reference server and to this crate's functions.
 struct Setup {
     zone: &'static str,
     date_style: (&'static str, DateFormat, DateOrder),

@@ -7,14 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
-/// The value of [`Account::statement_base`] between statements.
+/// The value of [`Account::statement_start_bytes`] between statements.
 const IDLE: i64 = i64::MAX;
-/// A session is reviewed whenever the memory that it retains between statements has changed by this amount.
+/// [`Account::check_retained_growth`] runs whenever the memory that a session retains between statements has changed by
+/// this many bytes.
 const REVIEW_STEP_BYTES: u64 = 1 << 20;
-/// A session is terminated when both it and the process have grown by this amount while the process was over the limit.
+/// How much a session may grow while the process is over its memory limit. The session is terminated once both it and
+/// the process have grown by this many bytes.
 const OVERRUN_BYTES: i64 = 16 << 20;
 
-/// Values of [`Account::victim_state`].
+/// The value of [`Account::victim_state`] while the statement has not been chosen to be aborted to free memory.
 const NOT_VICTIM: u8 = 0;
 const VICTIM: u8 = 1;
 const FAILING: u8 = 2;
@@ -43,11 +45,13 @@ pub struct Account {
     peak_statement_bytes: AtomicI64,
     /// The lowest usage since the statement began or last measured the process's memory.
     low_bytes: AtomicI64,
-    /// The usage between statements at the last [`Account::review`].
+    /// The memory that the session retained between statements at the last [`Account::check_retained_growth`].
     reviewed_bytes: AtomicI64,
-    /// The session's usage and the process's resident size when a review first found the process over its limit.
+    /// The session's usage and the process's resident size when the session first found the process over its memory
+    /// limit. `None` while the process is within the limit.
     overrun: Mutex<Option<(i64, i64)>>,
-    /// Whether the account has an entry in the budget or a headroom reservation.
+    /// Whether the account is listed among the large running statements (`budget.rs`) or has reserved memory
+    /// (`headroom.rs`), and so must be removed when its statement ends.
     pub(super) is_registered: AtomicBool,
     victim_state: AtomicU8,
     pub(super) caches: CacheAccounting,
@@ -65,7 +69,7 @@ pub struct AccountUsage {
 }
 
 impl Account {
-    /// An empty account.
+    /// Creates an account with no memory charged to it.
     pub fn new(owner: Box<dyn AccountOwner>) -> Arc<Account> {
         Arc::new(Account {
             owner,
@@ -142,8 +146,8 @@ impl Account {
         }
     }
 
-    /// Whether the process's memory must be measured after a sample: the statement has grown by a step, or was chosen
-    /// as the victim.
+    /// Whether the process's memory must be measured now. That is so if the statement has grown by
+    /// [`super::MEASUREMENT_STEP_BYTES`] since the last measurement, or was chosen to be aborted.
     pub(super) fn needs_measurement(&self) -> bool {
         let held = self.used_bytes.load(Relaxed);
         self.peak_statement_bytes.fetch_max(self.statement_bytes() as i64, Relaxed);
@@ -156,7 +160,7 @@ impl Account {
         has_grown || self.is_victim()
     }
 
-    /// Chooses the running statement as the victim and interrupts it.
+    /// Chooses the running statement as the one to abort in order to free memory, and interrupts it.
     pub(super) fn choose_as_victim(&self) {
         self.victim_state.store(VICTIM, SeqCst);
         self.owner.interrupt();
@@ -166,7 +170,7 @@ impl Account {
         self.victim_state.load(SeqCst) == VICTIM
     }
 
-    /// Whether the statement was chosen as the victim and the memory that it frees is not yet reflected in its count.
+    /// Whether the statement was chosen to be aborted, and its usage does not yet reflect the memory that it will free.
     pub(super) fn is_victim_or_failing(&self) -> bool {
         self.victim_state.load(SeqCst) != NOT_VICTIM
     }

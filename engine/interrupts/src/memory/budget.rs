@@ -11,19 +11,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// How long a granted allocation is counted. After this time it is either resident or was never used.
+/// How long an allocation that a statement was allowed to make counts against the memory limit. After this time, the
+/// memory is either resident or was never used.
 const GRANT_LIFETIME: Duration = Duration::from_secs(2);
-/// How long to wait for a victim to free its memory before choosing another. The victim's client may have stopped
-/// reading.
+/// How long to wait for an aborted statement to free its memory before aborting another. The first may be stuck because
+/// its client has stopped reading.
 const VICTIM_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of times that one statement waits for other sessions to evict their caches. Busy sessions refill
-/// them.
+/// The maximum number of times that one statement waits for other sessions to evict their caches. It is limited because
+/// busy sessions refill their caches.
 const MAX_EVICTION_WAITS: u32 = 400;
 /// The interval at which a statement that waits for memory measures the process again.
 const RETRY_EVERY: Duration = Duration::from_millis(10);
 
 static LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
-/// The running statements that have measured the process's memory.
+/// The running statements that have grown large enough to measure the process's memory. These are the candidates for
+/// being aborted.
 static ENTRIES: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
 static ENTRY_REMOVED: Condvar = Condvar::new();
 
@@ -38,15 +40,15 @@ struct Entry {
     account: Weak<Account>,
     /// The size of the allocation that the statement is waiting for.
     requested_bytes: usize,
-    /// The time and size of the last large allocation granted. It is counted until it shows up as resident, so that two
-    /// statements are not granted the same free memory.
+    /// The time and size of the last large allocation that the statement was allowed to make. It counts against the
+    /// limit until it becomes resident, so that two statements are not promised the same free memory.
     grant: Option<(Instant, usize)>,
-    /// When the statement was last chosen as the victim.
+    /// When the statement was last chosen to be aborted.
     chosen_at: Option<Instant>,
     eviction_waits: u32,
 }
 
-/// The information about one statement that [`decide`] uses.
+/// A statement that could be aborted to free memory, as passed to [`decide`].
 #[derive(Clone, Copy, Debug)]
 struct Contender {
     /// Bytes in use plus bytes requested.
@@ -57,16 +59,16 @@ struct Contender {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Running,
-    /// The statement was chosen as the victim and is about to free its memory.
+    /// The statement is being aborted and is about to free its memory.
     Failing,
-    /// The statement was chosen more than [`VICTIM_TIMEOUT`] ago and has not freed its memory.
+    /// The statement was chosen to be aborted more than [`VICTIM_TIMEOUT`] ago and has not freed its memory.
     Stuck,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     Wait,
-    /// Abort the contender at this index.
+    /// Abort the candidate statement at this index.
     Fail(usize),
 }
 
@@ -75,8 +77,8 @@ pub fn set_limit(bytes: usize) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
-/// Sets how this thread blocks while waiting for memory. A pool thread must first hand off its other tasks, because the
-/// victim's task may be among them.
+/// Sets a function that wraps this thread's waits for memory. A pool thread uses it to hand off its other tasks before
+/// it blocks, because one of them may be the statement that must free the memory.
 pub fn set_wait_hook(hook: WaitHook) {
     WAIT_HOOK.set(hook);
 }
@@ -88,9 +90,11 @@ pub fn out_of_memory() -> PgError {
         .hint("Consider raising \"redoubt.memory_limit\".")
 }
 
-/// Blocks until the process has `requested_bytes` free under its limit. Returns whether it is near the limit, meaning
-/// that it would exceed the limit if none of the statements' memory were resident yet. Returns `None` if the statement
-/// must fail.
+/// Blocks until the process has `wanted_bytes` free under its memory limit. Returns `None` if the statement must fail
+/// instead.
+///
+/// Otherwise returns whether the process is near the limit. It is near if its resident size plus the memory of all
+/// statements, which may not be resident yet, exceeds the limit.
 pub(super) fn wait_for_memory(account: &Arc<Account>, wanted_bytes: usize) -> Option<bool> {
     let limit = limit_bytes();
     if limit == 0 {
@@ -185,8 +189,8 @@ fn mapping_shortfall_bytes(entries: &[Entry], own: usize, wanted_bytes: usize) -
     mappings::shortfall_bytes(2 * buffers.sum::<usize>()).div_ceil(3)
 }
 
-/// Decides whether to wait or which statement to abort, when the process is `shortfall_bytes` short for the contender
-/// at index `own`.
+/// Decides whether to wait or which statement to abort, when the process lacks `lacking_bytes` for the statement at
+/// index `own`.
 fn decide(contenders: &[Contender], own: usize, lacking_bytes: usize) -> Decision {
     let others = || contenders.iter().enumerate().filter(|(place, _)| *place != own).map(|(_, other)| other);
     // A request that would not fit even with all other statements aborted must not abort any of them.
@@ -252,7 +256,7 @@ mod tests {
     use super::State::{Failing, Running, Stuck};
     use super::*;
 
-    /// Checks the decision when the first contender requests memory.
+    /// Asserts which decision is made when the first of the statements requests memory.
     #[track_caller]
     fn check(contenders: &[(usize, State)], lacking_bytes: usize, expect: Decision) {
         let contenders = Vec::from_iter(contenders.iter().map(|&(bytes, state)| Contender { bytes, state }));

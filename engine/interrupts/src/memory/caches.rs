@@ -12,14 +12,17 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// A session reports its growth in steps of this size. One that caches less is not asked to evict.
+/// A session reports the growth of its caches in steps of this many bytes. A session that caches less than this is
+/// never asked to evict.
 const REPORT_BYTES: i64 = 32 << 10;
-/// Sessions may cache the limit divided by this, however little is free.
+/// Sets the minimum total size of sessions' caches: they may use the memory limit divided by this, however little
+/// memory is free.
 const MIN_SHARE_DIVISOR: usize = 32;
-/// How long a statement waits for an idle session to evict. That session may be writing to a client that does not read.
+/// How long a statement waits for an idle session to evict its caches. That session may be blocked writing to a client
+/// that does not read.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The accounts that have reported growth.
+/// The accounts of the sessions that have reported growth of their caches.
 static ACCOUNTS: Mutex<Vec<Weak<Account>>> = Mutex::new(Vec::new());
 /// The total growth reported since the total cache size was last checked.
 static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -75,8 +78,8 @@ impl Account {
     }
 }
 
-/// Records that a statement has increased its session's retained memory. The total is checked after each `STEP_BYTES`
-/// of such growth.
+/// Records that a statement has increased the memory that its session retains. The total size of all sessions' caches
+/// is checked after each `MEASUREMENT_STEP_BYTES` of such growth.
 #[cold]
 pub(super) fn report_growth(account: &Arc<Account>, held_bytes: i64) {
     let growth_bytes = (held_bytes - account.caches.reported_bytes.swap(held_bytes, Relaxed)).max(0) as usize;
@@ -99,8 +102,9 @@ pub(super) fn evictions() -> usize {
     EVICTIONS.load(SeqCst)
 }
 
-/// Requests cache evictions for a statement that is `shortfall_bytes` short. Returns whether it is worth waiting for
-/// them, or measuring again. `evictions_before` is the value of [`evictions`] before the last measurement.
+/// Asks sessions to evict their caches, for a statement that needs `lacking_bytes` more than are free. Returns whether
+/// the statement should wait for the evictions or measure memory again. `evictions_before` is the value of
+/// [`eviction_count`] before its last measurement.
 pub(super) fn request_evictions(own: &Arc<Account>, lacking_bytes: usize, evictions_before: usize) -> bool {
     let (accounts, now) = (registered_accounts(), Instant::now());
     let can_answer = |account: &Arc<Account>| !Arc::ptr_eq(account, own) && account.is_idle();

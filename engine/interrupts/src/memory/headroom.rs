@@ -14,15 +14,16 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-/// The multiple of an argument's size that is reserved. The sweep test fails any function that uses more without an
-/// interrupt check.
+/// How many times the size of a large argument is reserved before a function is called with it. A test calls every
+/// function, and fails any that uses more than this without an interrupt check.
 pub(super) const COPIES: usize = 8;
-/// How long a reservation is reused for further calls in the same statement without a new measurement.
+/// How long a memory reservation is reused for further function calls in the same statement before the process's memory
+/// is measured again.
 const RENEW_AFTER: Duration = Duration::from_millis(100);
-/// A reservation that is not renewed expires after this time if its thread has blocked since. The call has then
-/// finished, and its statement may be waiting for another statement that needs the headroom.
+/// The time after which a memory reservation expires if it has not been renewed and its thread has blocked since. By
+/// then the function call has finished, and its statement may be waiting for another statement that needs the memory.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(5);
-/// A request that has waited this long fails.
+/// How long a request to reserve memory waits before it fails.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 static MACHINE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -30,17 +31,17 @@ static MACHINE_LIMIT_BYTES: AtomicUsize = AtomicUsize::new(0);
 static RESERVATIONS: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
 thread_local! {
-    /// Whether this thread may have a reservation that is in use.
+    /// Whether this thread may have a memory reservation that is marked as in use.
     static IS_USING: Cell<bool> = const { Cell::new(false) };
 }
 
 struct Reservation {
     account: Weak<Account>,
     bytes: usize,
-    /// The amount that counts against other requests: the largest size requested while in use. A call may make a
-    /// second, smaller request for part of its work.
+    /// The largest size requested while the reservation has been in use. This is the amount that counts against other
+    /// requests, because a function call may make a second, smaller request for part of its work.
     peak_bytes: usize,
-    /// Whether the thread has not blocked since it made the request.
+    /// Whether the reserved memory may still be in use, which is assumed until the thread next blocks.
     is_in_use: bool,
     thread: ThreadId,
     is_granted: bool,
@@ -60,7 +61,8 @@ pub fn set_machine_limit(bytes: usize) {
     MACHINE_LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }
 
-/// Waits until the machine has `bytes` of headroom, and reserves it.
+/// Waits until the machine has `bytes` of memory to spare for this process, and reserves it for the account's
+/// statement.
 pub(super) fn reserve(account: &Arc<Account>, bytes: usize) -> PgResult<()> {
     let (ceiling, limit) = (MACHINE_LIMIT_BYTES.load(Ordering::Relaxed), budget::limit_bytes());
     if ceiling == 0 || limit == 0 {

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// The table is cleared at this size, which bounds the memory of unused values. Values that are already shared remain
-/// shared.
+/// The size at which the table of interned values is cleared, which bounds the memory of unused values. Values that are
+/// already shared remain shared.
 const MAX_BYTES: usize = 4 << 20;
 /// The estimated overhead of an entry, excluding its value.
 const ENTRY_BYTES: usize = 64;

@@ -9,10 +9,11 @@ use std::sync::OnceLock;
 /// The fields of `/proc/self/status` to check, each with its limit in bytes.
 static LIMITS: OnceLock<Vec<(&str, usize)>> = OnceLock::new();
 
-/// Statements must leave the limit divided by this value free, for storage and other background work.
+/// Sets the share of the address space limit that statements must leave free for storage and other background work: the
+/// limit divided by this value.
 const STATEMENT_RESERVE_DIVISOR: usize = 16;
-/// Stacks must leave a larger share free, because they are long-lived and the buffer pool may not have grown to its
-/// quarter yet.
+/// Sets the share of the address space limit that must stay free after a long-lived stack is mapped: the limit divided
+/// by this value. The share is large because the buffer pool may still grow to a quarter of the limit.
 const STACK_RESERVE_DIVISOR: usize = 4;
 
 /// Sets the limits on the process's data and on its address space, once. The allocator must unmap what it returns to the system.
@@ -31,7 +32,7 @@ pub fn can_map_call_stack(bytes: usize) -> bool {
     shortfall_bytes(bytes) == 0
 }
 
-/// Returns by how many bytes mapping `requested_bytes` more for statements would exceed the limits.
+/// Returns by how many bytes the address space limits would be exceeded if statements mapped `wanted_bytes` more.
 pub(super) fn shortfall_bytes(wanted_bytes: usize) -> usize {
     shortfall_with_reserve(wanted_bytes, STATEMENT_RESERVE_DIVISOR)
 }

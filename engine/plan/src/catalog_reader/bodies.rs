@@ -44,7 +44,7 @@ impl CatalogReader<'_> {
         Ok(Some(SqlBody { query, strict: proc.proisstrict }))
     }
 
-    /// Whether an expression has the declared type, or is binary-coercible to that type's base type.
+    /// Whether an expression has the `declared` type, or is binary-coercible to the base type of `declared`.
     fn has_declared_type(&self, expr: &Expr, declared: Oid) -> PgResult<bool> {
         let found = expr.ty().type_oid;
         Ok(found == declared || self.view.is_binary_coercible(found, self.view.base_type(declared, -1)?.0)?)

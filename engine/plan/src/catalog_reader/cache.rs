@@ -13,10 +13,10 @@ use std::sync::Arc;
 /// statistics can be large.
 const MAX_CACHE_ENTRIES: usize = 64;
 
-/// One session's cache.
+/// The catalog information that one session caches for the planner.
 #[derive(Default)]
 pub struct PlannerCache {
-    /// Bounds of partitions.
+    /// The parsed bounds of partitions.
     pub partitions: PartitionCache,
     pub(super) operators: LookupCache<Oid, OperatorInfo>,
     /// The extension that owns an operator family member, keyed by the OID of its `pg_amop` row.

@@ -16,8 +16,8 @@ use redoubt_version::is_built_in;
 use std::sync::Arc;
 
 impl CatalogReader<'_> {
-    /// Whether an index search with the member's strategy returns exactly the rows that its operator accepts, or the
-    /// order that it defines.
+    /// Whether an index can evaluate the operator of this family member. A search with the member's strategy must
+    /// return exactly the rows that the operator accepts, or the order that it defines.
     pub(super) fn is_searchable(&self, member: &PgAmop) -> PgResult<bool> {
         let method = IndexMethod::implementation_oid(member.amopmethod);
         // Hash and bloom indexes call the class's hash function, and a B-tree's comparison was checked when the index
@@ -110,8 +110,8 @@ impl CatalogReader<'_> {
         Ok(0)
     }
 
-    /// Whether the member's function has this strategy in its type's default B-tree family. BRIN summarizes every type
-    /// in that order.
+    /// Whether the function of an operator family member has this strategy number in the default B-tree family of its
+    /// type. BRIN summarizes every type in the order of that family.
     fn is_in_default_order(&self, member: &PgAmop, strategy: i16) -> PgResult<bool> {
         for other in self.members_with_strategy(self.default_btree_family(member.amoplefttype)?, strategy)? {
             if self.operator_symbol(&other)? == self.operator_symbol(member)? && self.is_searchable(&other)? {

@@ -19,7 +19,7 @@ pub trait PlannerHost {
     /// pending.
     fn uses_format_4_partition_hash(&self) -> bool;
 
-    /// The session's cache.
+    /// Returns the session's cache of catalog information for the planner.
     fn cache(&self) -> std::cell::Ref<'_, PlannerCache>;
 
     /// Returns sampled statistics for a table that has never been analyzed.

@@ -11,8 +11,8 @@ use std::f64::consts::LN_2;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The assumed number of rows per page. A negative `n_distinct_per_range` is a fraction of the resulting rows per
-/// range.
+/// The number of rows per page that is assumed for a BRIN index. It gives the rows per block range, of which a negative
+/// `n_distinct_per_range` is a fraction.
 const MAX_ROWS_PER_PAGE: f64 = 291.0;
 
 impl CatalogReader<'_> {
@@ -61,8 +61,8 @@ impl CatalogReader<'_> {
     }
 }
 
-/// Returns the signature length that a column's options request. intarray's `numranges` requests the size of that many
-/// ranges.
+/// Returns the signature length in bytes that an index column's options specify. For intarray's `numranges` option, it
+/// is the size of that many ranges.
 fn signature_bytes(column: &IndexColumn) -> Option<usize> {
     let of_ranges =
         || option(&column.options, "numranges=").map(|ranges: usize| ranges * size_of::<[i32; 2]>());

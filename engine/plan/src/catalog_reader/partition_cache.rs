@@ -10,10 +10,10 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-/// Entries of dropped partitions are evicted whenever the number of cached bounds is a multiple of this.
+/// The number of cached bounds between sweeps. Each sweep evicts the entries of dropped partitions.
 const SWEEP_INTERVAL: usize = 1024;
 
-/// One session's cache.
+/// One session's cache of parsed partition keys and bounds.
 #[derive(Default)]
 pub struct PartitionCache {
     /// The partitioning of each partitioned table, by OID.

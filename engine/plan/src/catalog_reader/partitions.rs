@@ -23,7 +23,8 @@ pub struct Partitions {
     pub tables: Vec<Arc<Relation>>,
     /// The bound of each partition in `tables`.
     pub bounds: Vec<PartitionBound>,
-    /// The bounds, organized for looking up a row's partition. It identifies partitions by their index in `tables`.
+    /// The partition bounds, organized for looking up a row's partition. Partitions are identified by their index in
+    /// `tables`.
     pub lookup: PartitionLookup,
 }
 
@@ -304,7 +305,8 @@ impl CatalogReader<'_> {
         Ok(parts)
     }
 
-    /// Builds the condition that the lower or upper bound imposes on the columns from `start` on.
+    /// Builds the condition that the lower or upper bound of a range partition imposes on the key columns from index
+    /// `start` on.
     fn end_condition(
         &self,
         key: &PartitionKey,

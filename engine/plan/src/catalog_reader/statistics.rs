@@ -11,13 +11,13 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::sync::Arc;
 
-/// `stakind`: most common values.
+/// The `pg_statistic.stakind` code of a list of most common values.
 const KIND_COMMON: i16 = 1;
-/// `stakind`: histogram.
+/// The `pg_statistic.stakind` code of a histogram.
 const KIND_HISTOGRAM: i16 = 2;
-/// `stakind`: correlation.
+/// The `pg_statistic.stakind` code of a correlation.
 const KIND_CORRELATION: i16 = 3;
-/// `stakind`: most common elements.
+/// The `pg_statistic.stakind` code of a list of most common elements.
 const KIND_ELEMENTS: i16 = 4;
 
 /// Statistics obtained by sampling a table. They are not stored in `pg_statistic`.

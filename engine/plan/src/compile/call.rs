@@ -88,7 +88,7 @@ impl Compiler<'_, '_> {
         self.implementation(call)?.ok_or_else(|| PgError::unsupported(unsupported_description(call)))
     }
 
-    /// Registers the call's site.
+    /// Registers a call site for a function call, and returns its ID.
     pub(super) fn add_call_site(&mut self, call: &Call) -> SiteId {
         self.builder.add_call_site(CallSite {
             arg_types: call.arg_types.clone().into(),
@@ -224,7 +224,8 @@ impl Compiler<'_, '_> {
     }
 }
 
-/// Returns the specialized step for a call, if there is one. The specialized text comparisons compare by code point.
+/// Returns the operator that the interpreter can evaluate inline for a call, if there is one. Inline text comparisons
+/// compare by code point.
 fn fast_op(builder: &crate::builder::Builder<'_>, call: &Call) -> Option<FastOp> {
     FastOp::from_function(call.proc_oid).filter(|op| match op {
         _ if call.args.len() != 2 => false,

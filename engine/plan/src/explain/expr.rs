@@ -22,22 +22,22 @@ use std::rc::Rc;
 /// Whether columns are printed with their relation's name.
 #[derive(Clone, Copy)]
 pub(super) enum Prefix {
-    /// Only if the plan has more than one relation.
+    /// Columns are qualified only if the plan has more than one relation.
     IfMultipleRelations,
-    /// Always, except for the columns of this range-table entry, which the node scans.
+    /// Columns are qualified, except those of this range-table entry, which the node scans.
     Except(usize),
-    /// Always.
+    /// Columns are always qualified with their relation's name.
     Always,
 }
 
-/// Prints the expressions of one line.
+/// Prints the expressions of one node line of EXPLAIN's output.
 #[derive(Clone, Copy)]
 pub(super) struct Printer<'a> {
     pub plan: &'a Plan,
     pub context: &'a ExplainContext<'a>,
     pub names: &'a RelationNames,
     pub layout: &'a Layout<'a>,
-    /// The index of the line.
+    /// The index, in the layout, of the EXPLAIN line whose expressions are printed.
     pub line_index: usize,
     pub verbose: bool,
 }
@@ -47,7 +47,8 @@ const SYNTHETIC_NAME_PREFIX: &str = "zqxcolumn";
 /// The pseudo range-table index of a subquery's output column, in a comparison with that column.
 const SUBQUERY_OUTPUT_RANGE: usize = usize::MAX;
 
-/// The columns of the synthetic table.
+/// The columns of the synthetic table through which a plan's expressions are printed, because the analyzer can only
+/// print expressions over one table.
 #[derive(Default)]
 struct SyntheticColumns {
     attributes: Vec<Attribute>,
@@ -100,7 +101,7 @@ impl SyntheticColumns {
 }
 
 impl Printer<'_> {
-    /// Prints one entry of the line's output row.
+    /// Prints one entry of this EXPLAIN line's output row.
     pub(super) fn output_entry(&self, expr: &Expr) -> PgResult<String> {
         if let Expr::Var(row @ Var { attno: 0, .. }) = expr {
             // The conversion of a whole row to its parent's type is not shown here.
@@ -122,7 +123,8 @@ impl Printer<'_> {
         }
     }
 
-    /// Prints a value of this line as another line refers to it: in parentheses, unless it is a scanned column.
+    /// Prints a value that this EXPLAIN line outputs, for use in another line. The value is put in parentheses, unless
+    /// it is a scanned column.
     fn reference(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let (mut value, mut line_index) = (without_redundant_collate(expr), self.line_index);
         while let Expr::Var(var) = value
@@ -138,7 +140,7 @@ impl Printer<'_> {
         Ok(if is_bare { text } else { format!("({text})") })
     }
 
-    /// Prints an expression, and shows a change of collation at its top as a cast.
+    /// Prints an expression. If its top node changes the collation, that is shown as a cast.
     fn with_relabel_as_cast(&self, expr: &Expr, prefix: Prefix) -> PgResult<String> {
         let mut shown = expr.clone();
         self.simplify(&mut shown);

@@ -19,10 +19,11 @@ use redoubt_error::PgResult;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 
-/// The lines of the statement, then those of each subplan and WITH query. A line comes before its inputs.
+/// The node lines of EXPLAIN's output: those of the statement, then those of each subplan and WITH query. A line comes
+/// before the lines of its inputs.
 pub(super) struct Layout<'a> {
     pub plan: &'a Plan,
-    /// The same as [`super::Report::removed`]. Removed nodes get no line.
+    /// For each node, whether pruning removed it before execution. Pruned nodes get no line.
     removed: &'a [bool],
     pub lines: Vec<Line>,
     /// The label of each subplan.
@@ -38,7 +39,7 @@ pub(super) struct Layout<'a> {
     normalized_columns: RefCell<HashMap<(usize, usize), Option<Expr>>>,
 }
 
-/// One line of the output: a node, or a part of its projection.
+/// One node line of EXPLAIN's output. It shows a plan node, or a part of a node's projection.
 pub(super) struct Line {
     pub node: NodeId,
     pub role: LineRole,
@@ -47,13 +48,13 @@ pub(super) struct Line {
     /// Whether the line returns its input's row unchanged.
     pub is_pass_through: bool,
     pub inputs: Vec<usize>,
-    /// The line that it is shown under.
+    /// The index of the line under which this line is shown.
     parent: Option<usize>,
     /// The index of the first line after this line's subtree.
     end: usize,
     /// Whether this is the top line of a query level.
     starts_level: bool,
-    /// The subplans and WITH queries that are shown under it, with their top lines.
+    /// The subplans and WITH queries that are shown under this line, each with the index of its top line.
     pub attached: Vec<(Attachment, usize)>,
 }
 
@@ -77,15 +78,16 @@ pub(super) enum Attachment {
 pub(super) struct SubPlanLabel {
     /// The subplan's number, as in `SubPlan 1`.
     pub number: usize,
-    /// Whether it is an InitPlan, which runs once for its query level.
+    /// Whether the subplan is an InitPlan, which runs once for its query level.
     pub is_init: bool,
-    /// The parameter numbers of its results, as in `$0`.
+    /// The parameter numbers of the subplan's results, as in `$0`.
     pub params: std::ops::Range<usize>,
 }
 
-/// The source of a range-table entry's columns at some line.
+/// Where an EXPLAIN line gets the columns of a range-table entry from.
 pub(super) enum ColumnSource {
-    /// The named columns of this range-table entry, which is the entry itself or one of its inheritance children.
+    /// The columns come from a scan of this range-table entry, and are shown by name. It is the requested entry itself
+    /// or one of its inheritance children.
     Scan(usize),
     Values(Vec<Expr>),
 }
@@ -192,8 +194,8 @@ pub(super) fn subplan_of(plan: &Plan, expr: &Expr) -> Option<SubPlanId> {
     }
 }
 
-/// Finds the subplan of a subquery that was not linked to one when it was compiled. Returns `None` if its copies have
-/// different plans.
+/// Finds the subplan of a subquery by its `EvaluationId`, for a subquery that compilation did not replace by a subplan
+/// reference. Returns `None` if copies of the subquery have different plans.
 fn unique_subplan(plan: &Plan, identity: EvaluationId) -> Option<SubPlanId> {
     let mut plans = (0..).zip(&plan.subplans).filter(|(_, plan)| plan.identity == identity);
     plans.next().filter(|_| plans.next().is_none()).map(|(at, _)| SubPlanId(at))

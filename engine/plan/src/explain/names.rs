@@ -54,8 +54,8 @@ impl RelationNames {
     }
 }
 
-/// Gives the new row of each ModifyTable node the alias of its table. Returns the row entries that have their own
-/// names.
+/// Gives the range-table entry for each ModifyTable node's new row the alias of the target table. Returns the new-row
+/// entries whose alias is not that of a table, such as EXCLUDED.
 fn name_new_rows(plan: &Plan, aliases: &mut [String]) -> Vec<usize> {
     let mut rows = Vec::from_iter(
         (0..plan.ranges.len()).filter(|at| matches!(plan.ranges[*at].kind, RangeKind::NewRow)),

@@ -20,7 +20,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::quote_identifier;
 use redoubt_version::Behavior;
 
-/// One node as it is shown.
+/// One plan node as EXPLAIN shows it, with its title, properties and children.
 #[derive(Debug)]
 pub(super) struct ExplainNode {
     /// Its relationship to its parent: `Outer`, `Inner`, `Member`, `Subquery`, `InitPlan` or `SubPlan`.
@@ -29,7 +29,7 @@ pub(super) struct ExplainNode {
     pub subplan: Option<String>,
     /// The `Node Type` property of the structured formats.
     pub node_type: &'static str,
-    /// The line's text before the numbers.
+    /// The node's title in the text format, which precedes the costs and row counts.
     pub title: String,
     /// The parts of the title as separate properties, for the structured formats.
     pub title_properties: Vec<(&'static str, Property)>,
@@ -60,7 +60,7 @@ pub(super) enum Property {
     StructuredFlag(bool),
     /// A list of items, with the XML tag for each. The text format shows a `Line` for each instead.
     Items(&'static str, Vec<Property>),
-    /// An item of such a list that has its own properties.
+    /// An object with its own properties, as one element of `Items`.
     Object(Vec<(&'static str, Property)>),
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Summary<'a> {
     pub query_text: Option<&'a str>,
 }
 
-/// Builds the `ExplainNode` of one line.
+/// Builds the `ExplainNode` for one line of the layout.
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a> {
     pub plan: &'a Plan,
@@ -85,7 +85,7 @@ pub(super) struct Explainer<'a> {
     pub context: &'a ExplainContext<'a>,
     pub layout: &'a Layout<'a>,
     pub names: &'a RelationNames,
-    /// The index of the line.
+    /// The index, in the layout, of the line that is being explained.
     pub line_index: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The text format.
+//! Writes EXPLAIN's output in the text format.
 
 use super::properties::{ExplainNode, Property, Summary};
 use std::fmt::Write;

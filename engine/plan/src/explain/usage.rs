@@ -1,4 +1,4 @@
-//! The options BUFFERS, WAL, MEMORY and SERIALIZE.
+//! The output of the EXPLAIN options BUFFERS, WAL, MEMORY and SERIALIZE.
 
 use super::properties::Property;
 
@@ -48,7 +48,8 @@ impl NodeUsage {
     }
 }
 
-/// The memory used by a plan's arrays. The allocator's own counters cannot be read without `unsafe`.
+/// The memory that EXPLAIN (MEMORY) reports. It is the size of the plan's arrays, because the allocator's own counters
+/// cannot be read without `unsafe`.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanningMemory {
     used_bytes: u64,

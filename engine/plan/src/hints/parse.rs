@@ -90,7 +90,7 @@ enum Keyword {
     Set,
 }
 
-/// An index-only scan is an index scan that need not read the table.
+/// Index scans and index-only scans together. An index-only scan counts as an index scan that need not read the table.
 const BOTH_INDEX_SCANS: Methods = Methods(Methods::INDEX_SCAN.0 | Methods::INDEX_ONLY_SCAN.0);
 
 const KEYWORDS: &[(&str, Keyword)] = &[
@@ -251,7 +251,8 @@ fn kind_of(name: &str, keyword: Keyword, arguments: Vec<Argument>) -> Result<Hin
     })
 }
 
-/// Adds a table or a pair of a `Leading` hint. A pair is added after the pairs nested in it.
+/// Adds one argument of a `Leading` hint, which is a table or a parenthesized pair. The join of a pair is added after
+/// the joins nested in it.
 fn add_pair(
     argument: &Argument,
     tables: &mut Vec<String>,

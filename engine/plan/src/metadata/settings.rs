@@ -28,9 +28,9 @@ pub struct PlannerSettings {
     pub enable_hashagg: bool,
     pub enable_nestloop: bool,
     pub enable_material: bool,
-    /// `enable_memoize`.
+    /// Whether the planner may use Memoize nodes (`enable_memoize`).
     pub enable_memoize: bool,
-    /// `enable_incremental_sort`.
+    /// Whether the planner may use incremental sorts (`enable_incremental_sort`).
     pub enable_incremental_sort: bool,
     pub enable_mergejoin: bool,
     pub enable_hashjoin: bool,
@@ -41,21 +41,24 @@ pub struct PlannerSettings {
     pub constraint_exclusion: ConstraintExclusion,
     /// Whether correlated aggregate subqueries are converted to joins with a grouped subquery where possible.
     pub decorrelates_aggregates: bool,
-    /// Whether scans discard the rows that have no match in a join's hash table, so that the cost of a probe does not
-    /// depend on the number of keys.
+    /// Whether scans discard the rows that have no match in a join's hash table. The cost of a probe is then taken to
+    /// be independent of the number of keys.
     pub has_runtime_join_filters: bool,
     /// Whether semi and anti joins build their hash table from the smaller side.
     pub hashes_smaller_side: bool,
     pub rewrites: Rewrites,
     /// Whether a WITH query over tables is inlined at each of several references, unless it is declared MATERIALIZED.
     pub inlines_shared_ctes: bool,
-    /// `redoubt.verify_plans`.
+    /// Whether each plan is checked for the columns, row marks and orders that its nodes need (`redoubt.verify_plans`).
     pub verifies_plans: bool,
-    /// `redoubt.recheck_all_rows`.
+    /// Whether every row is rechecked before it is changed or locked, as after a concurrent update
+    /// (`redoubt.recheck_all_rows`).
     pub rechecks_all_rows: bool,
-    /// `redoubt.always_look_ahead`.
+    /// Whether nested loops and data changes always compute rows ahead, as they otherwise do only for uncached pages
+    /// (`redoubt.always_look_ahead`).
     pub always_looks_ahead: bool,
-    /// `redoubt.batch_rows`.
+    /// The maximum number of entries that an index scan copies at first, and of rows that it fetches in one visit to a
+    /// page (`redoubt.batch_rows`).
     pub batch_rows: usize,
     /// The statement's hints. This is not a user setting.
     pub hints: Option<std::sync::Arc<crate::hints::Hints>>,
@@ -113,11 +116,11 @@ impl Rewrites {
 /// skip their scans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConstraintExclusion {
-    /// No tables.
+    /// Constraint exclusion is not used for any table.
     Off,
-    /// Tables in inheritance trees and in branches of UNION ALL.
+    /// Constraint exclusion is used for tables in inheritance trees and in branches of UNION ALL.
     Partition,
-    /// All tables.
+    /// Constraint exclusion is used for all tables.
     On,
 }
 

@@ -31,7 +31,8 @@ impl UserOrder {
     }
 }
 
-/// The sorted distinct values that the bounds have in one column.
+/// The sorted distinct values that the partition bounds have in one key column. A value's rank is derived from its
+/// position among them.
 #[derive(Clone, Debug)]
 pub(super) struct Ranks {
     column: usize,
@@ -63,8 +64,8 @@ impl Ranks {
 }
 
 impl PartitionLookup {
-    /// Builds the lookup for the first `count` bounds. In all of `bounds`, values with a user-defined order are
-    /// replaced by ranks, so that they can be compared with the lookup.
+    /// Builds the lookup for the first `count` bounds. Values with a user-defined order are replaced by their ranks in
+    /// all of `bounds`, so that the remaining bounds can be compared with the lookup too.
     ///
     /// # Errors
     /// Fails if a user-defined comparison function fails.
@@ -100,7 +101,8 @@ impl PartitionLookup {
         &self.types
     }
 
-    /// Like [`PartitionLookup::find`], but first converts values with a user-defined order to ranks.
+    /// Finds the partition of a key like [`PartitionLookup::find_partition`], after converting the values with a
+    /// user-defined order to ranks.
     ///
     /// # Errors
     /// Fails if a user-defined comparison function fails.

@@ -24,8 +24,8 @@ pub(super) fn runs_once(link: &SubLink) -> bool {
         && crate::planner::plan::sublink::outer_ranges(&link.query).is_empty()
 }
 
-/// Whether it matters how often or how far a query runs. Reading a materialized WITH query counts, because its calls
-/// are not visible here.
+/// Whether a query may have side effects, so that it matters how often or how far it runs. Reading a materialized WITH
+/// query counts as one, because the calls in that query are not visible here.
 pub(crate) fn may_have_effects(query: &mut Query) -> bool {
     properties::is_volatile_query(query)
         || reads_ctes(query)
@@ -95,9 +95,9 @@ pub(crate) fn is_false_or_null(condition: &Expr) -> bool {
     matches!(constant_bool(condition), Some(None | Some(false)))
 }
 
-/// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. False
-/// is not enough, because NOT and other functions can turn it into true. For conditions, the weaker `rejects_nulls`
-/// suffices.
+/// Whether the expression is certain to be NULL when the columns and parameters selected by `is_null` are NULL. A
+/// result of false does not count, because NOT and other functions can turn it into true. For conditions, the weaker
+/// `rejects_nulls` suffices.
 pub fn yields_null(expr: &Expr, is_null: &dyn Fn(&Expr) -> bool) -> bool {
     let null = |arg: &Expr| yields_null(arg, is_null);
     match expr {
@@ -125,8 +125,8 @@ fn is_non_empty_array(expr: &Expr) -> bool {
     }
 }
 
-/// Whether a condition is not true whenever the columns of interest are all NULL
-/// (`find_nonnullable_rels` for one set of columns).
+/// Whether a condition cannot be true when all columns selected by `of_interest` are NULL (`find_nonnullable_rels` for
+/// one set of columns).
 pub(crate) fn rejects_nulls(expr: &Expr, of_interest: &dyn Fn(&Var) -> bool) -> bool {
     let null = |arg: &Expr| yields_null(arg, &|leaf| matches!(leaf, Expr::Var(var) if of_interest(var)));
     match expr {

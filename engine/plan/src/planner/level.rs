@@ -39,7 +39,8 @@ pub(crate) struct Level {
     pub from: RelSet,
     /// The range-table entries of this level.
     pub locals: RelSet,
-    /// The relations whose presence column a placeholder reads.
+    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
+    /// null-extended the relation.
     pub presence_rels: RelSet,
     /// The restrictions of each FROM item that is an inheritance tree or a partitioned table.
     pub tree_restrictions: Vec<(usize, Vec<Rc<Clause>>)>,
@@ -72,14 +73,14 @@ impl JoinTree {
 /// An outer, semi or anti join that restricts the order of joining (`SpecialJoinInfo`).
 #[derive(Clone, Debug)]
 pub(crate) struct SpecialJoin {
-    /// Relations that must be on the left (right) before this join is done.
+    /// The relations that must be on the left side before this join can be performed.
     pub min_left: RelSet,
     pub min_right: RelSet,
-    /// All relations syntactically on the left (right).
+    /// All relations that are syntactically on the left side of the join.
     pub left: RelSet,
     pub right: RelSet,
     pub join: JoinType,
-    /// The join's condition rejects rows whose left side is all NULL.
+    /// Whether the join's condition rejects rows whose left side is all NULL.
     pub left_strict: bool,
     /// Whether a pushed-down condition above this join reads its nullable side, which prevents it from commuting with
     /// upper joins (PostgreSQL's `delay_upper_joins`).
@@ -108,23 +109,24 @@ pub(crate) struct BaseRel {
     pub indexes: Vec<Arc<IndexInfo>>,
     /// The scan methods and indexes that a hint allows.
     pub scan_rule: Option<Box<crate::planner::path::hinted::scans::ScanRule>>,
-    /// The indexes that `DisableIndex` names.
+    /// The indexes that a `DisableIndex` hint excludes.
     pub disabled_indexes: Vec<redoubt_functions::Oid>,
     /// For a subquery, the output column that is its only grouping key.
     pub unique_column: Option<i16>,
     /// For a LATERAL subquery whose result may be cached, the outer columns that the result depends on.
     pub cache_keys: Vec<Expr>,
-    /// For a subquery that may be planned again for a join or for `min` and `max`, its state before planning.
+    /// A copy of the subquery from before it was planned, if it may be planned again with join conditions or for `min`
+    /// and `max`.
     pub saved_subquery: Option<Box<crate::planner::path::parameterized_subquery::SavedSubquery>>,
     /// For a subquery, the serial numbers of the OR clauses whose implied restrictions were pushed into it.
     pub pushed_ors: Vec<usize>,
-    /// Relations of this level that it refers to laterally.
+    /// The relations of this query level that this relation refers to laterally.
     pub lateral: RelSet,
     pub paths: Vec<Rc<Path>>,
 }
 
 impl BaseRel {
-    /// A relation of which nothing is known yet.
+    /// Creates a base relation without conditions, estimates or paths.
     pub(crate) fn new(range: usize, kind: BaseKind) -> Self {
         BaseRel {
             range,
@@ -152,7 +154,7 @@ impl BaseRel {
 /// The kind of a base relation.
 #[derive(Debug)]
 pub(crate) enum BaseKind {
-    /// Not yet examined, because its conditions are not known yet.
+    /// The relation has not been examined yet, because that needs its conditions, which are not known yet.
     Unopened,
     Table {
         relid: redoubt_functions::Oid,
@@ -185,7 +187,7 @@ pub(crate) struct JoinRel {
 pub(crate) struct LevelPlanner<'p, 'a> {
     pub builder: &'p mut Builder<'a>,
     pub query: Query,
-    /// The rows that are expected to be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
+    /// How many rows are expected to be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub tuple_fraction: f64,
     /// The base relations, by range-table index.
     pub bases: FxHashMap<usize, BaseRel>,
@@ -195,11 +197,13 @@ pub(crate) struct LevelPlanner<'p, 'a> {
     pub from: RelSet,
     /// The range-table entries that some outer join may null-extend.
     pub nullable: RelSet,
-    /// The columns, as (range-table index, attribute number), that are referenced too often to become placeholders.
+    /// The columns, as (range-table index, attribute number), that are referenced too often to be replaced by
+    /// placeholder expressions in a pull-up.
     pub heavily_referenced: Vec<(usize, i16)>,
     /// Subqueries that are not pulled up, because the copies of their columns would be too large.
     pub too_large_to_copy: RelSet,
-    /// See [`Level::presence_rels`].
+    /// The relations that have a hidden presence column. Placeholders read it to find out whether an outer join has
+    /// null-extended the relation.
     pub presence_rels: RelSet,
     pub special_joins: Vec<SpecialJoin>,
     pub classes: Vec<EquivalenceClass>,

@@ -48,10 +48,10 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Path {
     pub kind: PathKind,
-    /// The base relations it covers.
+    /// The base relations that the path covers.
     pub relids: RelSet,
-    /// The relations whose current row the path needs as parameters. It can only be the inner side of a nested loop
-    /// over them.
+    /// The relations whose current row the path needs as parameters. If there are any, the path can only be the inner
+    /// side of a nested loop over them.
     pub required_outer: RelSet,
     pub rows: f64,
     pub startup: f64,
@@ -72,7 +72,7 @@ pub(crate) struct PathKey {
     pub nulls_first: bool,
 }
 
-/// A key to sort by: the canonical key and an expression to compute it from.
+/// A key to sort by: an expression, with its direction and ordering operator.
 #[derive(Clone, Debug)]
 pub(crate) struct SortItem {
     pub expr: Expr,
@@ -85,7 +85,7 @@ pub(crate) struct SortItem {
 #[derive(Clone, Debug)]
 pub(crate) struct DistanceOrder {
     pub distance: Expr,
-    /// The operand that is not the index's column.
+    /// The value that distances are measured from, which is the operand that is not the index's column.
     pub from: Expr,
     pub column: usize,
     /// The strategy number of the distance operator in the column's operator class.
@@ -98,7 +98,7 @@ pub(crate) struct IndexClause {
     pub column: usize,
     pub clause: Rc<Clause>,
     pub test: IndexClauseTest,
-    /// For a row comparison, the bound's values for the following index columns.
+    /// For a row comparison, the bound's values for the index columns after `column`.
     pub following_values: Vec<Expr>,
     /// Whether the clause is only implied by a query condition, which must still be tested as a filter.
     pub derived: bool,
@@ -121,11 +121,11 @@ pub(crate) enum IndexClauseTest {
 
 #[derive(Debug)]
 pub(crate) enum PathKind {
-    /// No scan: one row without columns, if the conditions are true.
+    /// A path without a scan. It returns one row without columns if the conditions are true.
     Result {
         conditions: Vec<Expr>,
     },
-    /// A path under conditions without variables, which are tested only once.
+    /// Returns the rows of a path if some conditions without variables are true. They are tested only once.
     Gate {
         sub: Rc<Path>,
         conditions: Vec<Expr>,
@@ -149,7 +149,7 @@ pub(crate) enum PathKind {
         range: usize,
         bitmap: Rc<BitmapPath>,
         filter: Vec<Rc<Clause>>,
-        /// The ORs that the bitmap's own conditions imply.
+        /// The clauses that need no filter because the bitmap's index conditions imply them, including ORs.
         tested: Vec<Rc<Clause>>,
     },
     TidScan {
@@ -213,7 +213,7 @@ pub(crate) enum PathKind {
         sub: Rc<Path>,
         range: usize,
     },
-    /// Like `Compute`, for calls of set-returning functions.
+    /// Expands set-returning calls over a path's rows. `Var`s of the computed range-table entry refer to their results.
     ProjectSet {
         sub: Rc<Path>,
         range: usize,
@@ -269,8 +269,8 @@ pub(crate) enum PathKind {
         keys: Vec<SortItem>,
         flag: usize,
     },
-    /// A leaf of a set operation. Its columns are copied to those of `result`, the range-table entry that holds the
-    /// operation's output.
+    /// A leaf of a set operation. Its columns are copied to those of `result_range`, the range-table entry that holds
+    /// the operation's output.
     SetLeaf {
         level: Rc<Level>,
         sub: Rc<Path>,
@@ -327,8 +327,8 @@ pub(crate) enum BitmapKind {
     Or(Vec<Rc<BitmapPath>>),
 }
 
-/// Describes an aggregation. Its outputs form a computed range-table entry: the keys, the carried columns, the
-/// aggregate calls and the GROUPING() masks, in that order.
+/// Describes an aggregation. Its outputs form a computed range-table entry: the keys, the functionally dependent
+/// columns, the aggregate calls and the GROUPING() masks, in that order.
 #[derive(Clone, Debug)]
 pub(crate) struct AggregateSpec {
     pub range: usize,
@@ -337,7 +337,7 @@ pub(crate) struct AggregateSpec {
     pub carried: Vec<Expr>,
     pub calls: Vec<redoubt_analyze::query::Aggregate>,
     pub sets: Option<Vec<Vec<usize>>>,
-    /// How the sets are computed.
+    /// How the grouping sets are divided into sorted and hashed passes.
     pub passes: grouping_sets::GroupingPasses,
     pub groupings: Vec<Vec<usize>>,
     pub having: Vec<Expr>,
@@ -351,7 +351,7 @@ pub(crate) struct WindowSpec {
     /// Whether this is the topmost window, so that no other window needs its rows.
     pub is_top: bool,
     pub run_conditions: Vec<Expr>,
-    /// The run conditions of the windows below the top one.
+    /// For the topmost window, the run conditions of the windows below it, which it applies as a filter.
     pub filter: Vec<Expr>,
     pub range: usize,
     pub partition: Vec<SortItem>,
@@ -395,17 +395,17 @@ enum CostOrder {
     Different,
 }
 
-/// How two orders compare.
+/// How two sort orders compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyOrder {
     Equal,
-    /// The first is longer and starts with the second.
+    /// The first order starts with the second, and has more keys.
     FirstContains,
     SecondContains,
     Different,
 }
 
-/// PostgreSQL's `STD_FUZZ_FACTOR`.
+/// The factor within which two costs count as equal (PostgreSQL's `STD_FUZZ_FACTOR`).
 const FUZZ: f64 = 1.01;
 
 pub(crate) fn compare_orders(a: &[PathKey], b: &[PathKey]) -> KeyOrder {
@@ -418,7 +418,7 @@ pub(crate) fn compare_orders(a: &[PathKey], b: &[PathKey]) -> KeyOrder {
     }
 }
 
-/// Whether rows in order `have` are in order `want` too.
+/// Whether rows that are sorted in order `have` are also sorted in order `want`.
 pub(crate) fn order_satisfies(have: &[PathKey], want: &[PathKey]) -> bool {
     matches!(compare_orders(want, have), KeyOrder::Equal | KeyOrder::SecondContains)
 }

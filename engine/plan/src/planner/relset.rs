@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-/// Members below this number are stored inline, without an allocation.
+/// The number of members that are stored inline as bits, without an allocation.
 const INLINE: usize = u128::BITS as usize;
 
 /// A set of statement-wide range-table numbers. The representation is canonical, so equal sets compare equal.
 #[derive(Clone, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
 pub(crate) struct RelSet {
     low: u128,
-    /// The members from `INLINE` on, if there are any. The last word is not zero.
+    /// The bits of the members from `INLINE_BITS` on, if there are any. The last word is not zero.
     high: Option<Box<[u64]>>,
 }
 
@@ -117,7 +117,7 @@ impl RelSet {
         self.words().get(at).copied().unwrap_or(0)
     }
 
-    /// Grows the high words to at least `count` and returns them. The caller must set a bit in the last one.
+    /// Grows `overflow_words` to at least `count` words and returns them. The caller must set a bit in the last one.
     fn grow(&mut self, count: usize) -> &mut [u64] {
         if self.words().len() < count {
             self.high = Some((0..count).map(|at| self.word(at)).collect());
@@ -125,7 +125,7 @@ impl RelSet {
         self.high.as_deref_mut().unwrap_or_default()
     }
 
-    /// The high words of two sets, combined one by one.
+    /// Combines the `overflow_words` of two sets word by word with `operation`.
     #[inline(never)]
     fn combine(&self, other: &RelSet, operation: impl Fn(u64, u64) -> u64) -> Option<Box<[u64]>> {
         let word = |at: usize| operation(self.word(at), other.word(at));

@@ -74,7 +74,7 @@ fn collect_two(a: Geometry, b: Geometry) -> PgResult<Option<Geometry>> {
     Ok(both)
 }
 
-/// Removes the members of every collection, at any depth, that has only empty members.
+/// Finds each collection, at any depth, whose members are all empty, and removes its members.
 pub(super) fn clear_empty(shape: &mut Shape) {
     match shape {
         Shape::Collection(_, members) if members.iter().all(Shape::is_empty) => members.clear(),

@@ -187,7 +187,7 @@ fn list<T>(out: &mut String, items: impl IntoIterator<Item = T>, write: impl FnM
 /// A JSON object whose member values are left as raw text, because `serde_json` does not round every number correctly.
 struct Object<'a>(BTreeMap<String, &'a RawValue>);
 
-/// Validates JSON text in one pass, without building a tree. Afterwards [`items`] can split the text.
+/// Validates JSON text in one pass, without building a tree. Afterwards [`split_json_items`] can split the text.
 fn validate_json(text: &str) -> PgResult<&RawValue> {
     serde_json::from_str(text).map_err(|fault| {
         if fault.is_eof() {

@@ -33,8 +33,8 @@ pub(crate) fn write_hex(g: &Geometry, order: Option<&str>) -> PgResult<String> {
         .collect())
 }
 
-/// Reads either dialect, and rejects unclosed rings and lines with too few points. The SRID is returned as given,
-/// without validation.
+/// Reads ISO WKB or PostGIS's EWKB, and rejects unclosed rings and lines with too few points. The SRID is returned as
+/// given, without validation.
 pub(crate) fn read(bytes: &[u8]) -> PgResult<Geometry> {
     let g = read_unchecked(bytes)?;
     let flawed = g.shape.leaves().find_map(|leaf| Some((leaf.kind(), unmet_requirement(leaf)?)));

@@ -19,7 +19,7 @@ pub(crate) fn write(g: &Geometry, dialect: Dialect, decimals: i32) -> String {
     out
 }
 
-/// Reads either dialect. The SRID is returned as given, without validation.
+/// Reads ISO WKT or PostGIS's EWKT. The SRID is returned as given, without validation.
 pub(crate) fn read(text: &str) -> PgResult<Geometry> {
     if text.is_empty() {
         return Err(error(INVALID));

@@ -52,7 +52,8 @@ fn pieces(shape: &Shape) -> Vec<SegmentOrArc> {
 }
 
 impl SegmentOrArc {
-    /// Given a point on this piece's full circle or infinite line, returns whether it lies on the piece itself.
+    /// Given a point on the full circle of this arc, or on the infinite line of this segment, returns whether it lies
+    /// on the arc or segment itself.
     fn spans(&self, at: Coord) -> bool {
         let Line { start, end } = self.chord;
         match self.arc {
@@ -72,8 +73,8 @@ impl SegmentOrArc {
         })
     }
 
-    /// Returns the closest points of two pieces. They are at an end point, at an intersection, or on the axis that is
-    /// normal to both pieces.
+    /// Returns the closest points of two segments or arcs. They are at an end point, at an intersection, or on the axis
+    /// that is normal to both.
     fn nearest_pair(&self, other: &SegmentOrArc) -> Option<Pair> {
         let Arc { center, radius, .. } = match (self.arc, other.arc) {
             (None, None) => return closest_between_segments(self.chord, other.chord),

@@ -65,8 +65,9 @@ impl AreaIndex {
     }
 }
 
-/// For a side whose Y range includes the point, returns 1 if it passes east of the point going up, -1 if it does so
-/// going down, and otherwise 0. The side's upper end point is excluded. Returns `None` if the point is on the side.
+/// Returns a polygon side's contribution to the winding number around a point within the side's Y range: 1 if the side
+/// passes east of the point going up, -1 if it does so going down, and otherwise 0. The side's upper end point is
+/// excluded. Returns `None` if the point is on the side.
 fn crossing(Line { start, end }: Line, at: Coord) -> Option<isize> {
     if start.x.max(end.x) < at.x {
         return Some(0);

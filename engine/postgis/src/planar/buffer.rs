@@ -17,11 +17,13 @@ use redoubt_functions::{interrupts, memory};
 use rustc_hash::FxHashMap;
 use std::f64::consts::{FRAC_PI_2, PI, TAU};
 
-/// An outline with at most this many detours (see `Outline::detours`) is processed whole, even if they all intersect
-/// each other.
+/// The number of inner loops up to which a buffer's outline is always processed in one piece, even if the loops all
+/// intersect each other. An inner loop is a place where the outline goes back to the path, at an inner corner between
+/// short segments.
 const FEW_DETOURS: usize = 32;
-/// With more detours, this is the maximum average number of them per grid square, where a square's side is the buffer
-/// width. Above it, the path is buffered in pieces.
+/// The maximum average number of inner loops (places where a buffer's outline goes back to the path) per grid square,
+/// where a square's side is the buffer width. A path that exceeds it, and has more than
+/// [`MAX_LOOPS_WITHOUT_DENSITY_CHECK`] loops, is buffered in pieces.
 const MAX_DETOUR_DENSITY: usize = 12;
 const PIECE_SEGMENTS: usize = 12;
 /// If the offset lines of two consecutive segments end closer together than this fraction of the width, they share one
@@ -133,8 +135,9 @@ impl BufferBuilder {
         Outline { width: self.width, style: self.style, vertices: Vec::new(), detours: Vec::new() }
     }
 
-    /// Removes narrow concavities from the left side of a long path. However deep a concavity is, a shortcut that is no
-    /// longer than one arc segment moves the outline by no more than that segment's own deviation from its arc.
+    /// Removes narrow concavities from the left side of a long path, by connecting the vertices on either side of each.
+    /// The connection is no longer than one segment of a rounded corner. However deep the concavity is, this moves the
+    /// buffer's outline by no more than such a segment deviates from the true arc.
     fn skip_concavities(&self, path: &[Coord]) -> Vec<Coord> {
         if !self.skips_concavities || path.len() <= FEW_DETOURS {
             return path.to_vec();
@@ -318,8 +321,8 @@ struct Outline {
     width: f64,
     style: BufferStyle,
     vertices: Vec<Coord>,
-    /// The detours: the vertices at which the outline goes back to the path itself. They occur at inner corners between
-    /// short segments.
+    /// The vertices at which the outline makes a loop back to the path itself. These loops occur at inner corners
+    /// between short segments.
     detours: Vec<Coord>,
 }
 

@@ -54,7 +54,8 @@ struct Hull {
     is_removed: Vec<bool>,
     /// Whether each vertex is on the hull's border.
     is_on_border: Vec<bool>,
-    /// The border edges that are too long, ordered by the bits of their lengths.
+    /// The border edges that are too long, longest first. Each is keyed by the bit pattern of its length, which sorts
+    /// like the number.
     exposed: BinaryHeap<(u64, FixedDirectedEdgeHandle)>,
 }
 

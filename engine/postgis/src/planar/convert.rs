@@ -24,8 +24,8 @@ impl Parts {
         Ok(parts)
     }
 
-    /// Like `from_shape`, but without the range check, for sums over coordinates that are allowed to be NaN. Open rings
-    /// are closed.
+    /// Splits a shape into its planar parts without checking the range of its coordinates. This is for sums over
+    /// coordinates that are allowed to be NaN. Open rings are closed.
     pub fn from_shape_unchecked(shape: &Shape) -> PgResult<Parts> {
         let mut parts = Parts::default();
         for leaf in linearize_if_curved(shape)?.leaves().filter(|leaf| !leaf.is_empty()) {

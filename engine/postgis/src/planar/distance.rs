@@ -10,8 +10,8 @@ use redoubt_error::PgResult;
 use redoubt_functions::interrupts;
 use rstar::RTreeObject;
 
-/// Up to this many vertex pairs, all pairs are compared in order, so that the first of several equally close pairs is
-/// chosen.
+/// The maximum number of vertex pairs for which the closest points are found without an index. All pairs are then
+/// compared in order, so that the first of several equally close pairs is chosen.
 const MAX_BRUTE_FORCE_PAIRS: usize = 400;
 
 /// A pair of points, one on each geometry.

@@ -150,7 +150,8 @@ struct Border {
     /// The edge, directed so that the filled side is on its right.
     line: Line,
     is_filled_above: bool,
-    /// An earlier border that can be reached from just below this one without crossing any other border.
+    /// The index of an earlier border edge that can be reached from just below this one without crossing any other
+    /// border edge.
     border_below: Option<usize>,
 }
 

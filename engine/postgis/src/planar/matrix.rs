@@ -83,7 +83,8 @@ fn ordered_pair<T>(position: usize, own: T, other: T) -> [T; 2] {
     if position == 0 { [own, other] } else { [other, own] }
 }
 
-/// Returns the nodes, and whether the outlines also cross at any other point.
+/// Returns the nodes of two shapes, which are the vertices of either that lie on both outlines. Also returns whether
+/// the outlines cross at any other point.
 fn find_nodes(shapes: [&IndexedShape; 2]) -> (Vec<Coord>, bool) {
     let (mut nodes, mut seen, mut may_cross) = (Vec::new(), FxHashSet::default(), false);
     any_pair(shapes, |a, b| {
@@ -146,7 +147,7 @@ struct RelateOperand<'a> {
     is_interior_left: Vec<bool>,
 }
 
-/// A piece of an outline that starts at a node.
+/// A piece of a shape's outline that starts at a vertex where the two shapes' outlines meet.
 struct Ray {
     toward: Coord,
     label: Label,
@@ -168,7 +169,8 @@ impl RelateOperand<'_> {
         if self.is_area() || is_end { OnBoundary } else { Inside }
     }
 
-    /// Returns the label for a piece of this shape's own outline.
+    /// Returns the locations (interior, boundary or exterior) of a piece of this shape's outline, and of the areas to
+    /// its left and right, relative to this shape.
     fn label(&self, is_interior_left: bool) -> Label {
         match (self.is_area(), is_interior_left) {
             (false, _) => [Inside, Outside, Outside],
@@ -177,7 +179,7 @@ impl RelateOperand<'_> {
         }
     }
 
-    /// Fills `rays` with the rays that start at `node`, in counterclockwise order.
+    /// Fills `rays` with the pieces of this shape's outline that start at the point `node`, in counterclockwise order.
     fn rays_from(&self, node: Coord, rays: &mut Vec<Ray>) {
         rays.clear();
         self.shape.any_segment(bbox_from_corners(node, node), |&Segment { line, path, .. }| {
@@ -201,8 +203,9 @@ impl RelateOperand<'_> {
     }
 }
 
-/// Returns the label of an edge that leaves `node` in the direction of `toward`, relative to the shape that has `rays`
-/// at that node.
+/// Returns the locations (interior, boundary or exterior) of an edge and of its two sides, relative to a shape. The
+/// edge leaves the point `node` in the direction of `toward`, and `rays` are the pieces of the shape's outline that
+/// start at that point.
 fn label_toward(node: Coord, toward: Coord, rays: &[Ray]) -> Label {
     let up_to = rays.partition_point(|ray| compare_angles(node, ray.toward, toward).is_le());
     match rays[..up_to].last().or(rays.last()) {

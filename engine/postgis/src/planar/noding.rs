@@ -25,7 +25,7 @@ const FALLBACK_GRID_BITS: [i32; 3] = [44, 40, 32];
 /// A vertex to insert into a segment.
 type Cut = (Segment, Coord);
 
-/// Returns noded copies of `paths`.
+/// Returns copies of `paths` that are noded: vertices are added so that the paths intersect only at vertices.
 pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     if let Some(noded) = node_until_stable(paths)? {
         return Ok(noded);
@@ -39,14 +39,14 @@ pub fn node(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     Err(not_noded_error())
 }
 
-/// Nodes `paths` on the integer grid. A vertex may be off the grid where an intersection was too imprecise to find its
-/// cell.
+/// Adds vertices on the integer grid to `paths`, so that they intersect only at vertices. A vertex may be off the grid
+/// where an intersection was too imprecise to find its cell.
 pub fn node_on_grid(paths: &[LineString]) -> PgResult<Vec<LineString>> {
     node(&snap_round(paths)?)
 }
 
-/// Nodes `paths` repeatedly until no new intersections appear. Returns `None` if the last allowed round still finds
-/// some.
+/// Repeatedly adds vertices to `paths` at their intersections, until no new intersections appear. Returns `None` if the
+/// last allowed round still finds some.
 fn node_until_stable(paths: &[LineString]) -> PgResult<Option<Vec<LineString>>> {
     let mut noded: Vec<LineString> = paths.iter().map(without_repeats).collect();
     let mut crossings = Crossings::new(paths);

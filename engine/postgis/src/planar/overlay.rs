@@ -238,7 +238,8 @@ fn oriented_rings(original: &Parts, noded: &Parts) -> impl Iterator<Item = LineS
         .map(|(is_left, ring)| reversed_if(is_left, ring))
 }
 
-/// A noded shape: no segment of the overlay crosses its edges.
+/// An input shape after noding, that is, with a vertex added at every intersection, so that no segment of the overlay
+/// crosses its edges.
 struct NodedShape {
     indexed: IndexedShape,
     edges: FxHashSet<(CoordKey, CoordKey)>,

@@ -13,7 +13,7 @@ use std::cell::{Cell, OnceCell};
 
 /// The number of linear scans that cost about as much as building an index.
 const SCANS_BEFORE_INDEX: usize = 8;
-/// Up to this many vertices, a linear scan is as fast as an index search.
+/// The maximum number of vertices for which no index is built, because a linear scan is as fast as an index search.
 const MAX_VERTICES_WITHOUT_INDEX: usize = 16;
 
 /// The parts of a geometry, grouped by dimension. No part is empty, and all coordinates are finite.
@@ -234,7 +234,8 @@ impl IndexedShape {
         }
     }
 
-    /// Returns the first of `points` for which `area_covers` returns `is_covered`.
+    /// Returns the first of `points` that the shape's polygons cover or, if `is_covered` is false, the first that they
+    /// do not cover.
     pub fn first_covered(
         &self,
         points: impl Iterator<Item = Coord>,

@@ -17,7 +17,7 @@ const MAX_ENTRIES: usize = 16;
 /// much memory.
 const MAX_IDLE_BYTES: usize = 4 << 20;
 
-/// A stored value and its prepared form.
+/// A cache entry: a geometry's stored bytes, and its decoded and indexed form.
 type Entry = (Arc<[u8]>, Rc<Prepared>);
 
 /// The cached geometries, with the most recently used first.
@@ -35,7 +35,7 @@ macro_rules! of_operands {
 }
 pub(super) use of_operands;
 
-/// A geometry argument whose prepared form may already be in the cache.
+/// A geometry argument whose decoded and indexed form may already be in the statement's cache.
 #[derive(Clone, Copy)]
 pub struct Operand<'a> {
     pub stored: StoredGeometry<'a>,

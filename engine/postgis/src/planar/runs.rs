@@ -45,7 +45,8 @@ struct SegmentRun<'a> {
     first: usize,
     vertices: &'a [Coord],
     bbox: BBox,
-    /// A bit mask of the segments that satisfy `is_selected`.
+    /// A bit mask of the run's segments that were selected by the `is_selected` argument of
+    /// [`for_each_candidate_pair`].
     selected: u32,
 }
 

@@ -91,7 +91,8 @@ struct Corners<'a> {
     neighbours: Vec<[usize; 2]>,
     areas: Vec<f64>,
     least_area: f64,
-    /// Entries of (area bits, vertex index). The bits of positive floats sort in numeric order.
+    /// The vertices ordered by corner area, as (bit pattern of the area, vertex index). The bits of positive floats
+    /// sort in numeric order.
     queue: BTreeSet<(u64, usize)>,
 }
 

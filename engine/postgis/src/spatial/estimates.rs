@@ -1,7 +1,8 @@
 //! The statistics that ANALYZE stores for a spatial column, and the selectivity estimates based on them.
 //!
 //! The sample is recursively split in half, so cells are small where values are dense. A summary consists of the
-//! sample's bounding box (six numbers), followed by each [`Cell`] (ten numbers). Z and M of geometries are ignored.
+//! sample's bounding box (six numbers), followed by each [`HistogramCell`] (ten numbers). Z and M of geometries are
+//! ignored.
 
 use super::extent::{Extent, axis_ranges, greatest_axis, partition_at_median};
 use super::spheroid::Spheroid;
@@ -19,7 +20,8 @@ use std::array::from_fn;
 const DEFAULT_SELECTIVITY: f64 = 1e-4;
 /// The minimum selectivity. A sample cannot prove that no rows match.
 const MIN_SELECTIVITY: f64 = 1e-7;
-/// The maximum number of cells. It is limited because a join estimate compares all pairs of cells.
+/// The maximum number of cells in a spatial histogram. It is limited because a join estimate compares all pairs of
+/// cells.
 const MAX_CELLS: usize = 512;
 const HEADER_NUMBERS: usize = 6;
 /// The GiST operator classes whose keys start with X and Y.

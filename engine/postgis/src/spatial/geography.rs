@@ -339,8 +339,8 @@ fn call_projected(
     plane.transform(ctx.env, Geometry::from_datum(&call(ctx, symbol, &args)?)?, &globe)
 }
 
-/// Chooses a projection for `shapes`: a UTM zone if they are no wider than one, and otherwise a Lambert azimuthal
-/// projection centered on a pole or on the middle of the shapes.
+/// Chooses a map projection for `shapes`: a UTM zone if they are no wider than such a zone, and otherwise a Lambert
+/// azimuthal projection centered on a pole or on the middle of the shapes.
 fn projection_for(shapes: &[Geometry]) -> String {
     let coords = || shapes.iter().flat_map(|geography| geography.shape.coords());
     let sides = axis_ranges(coords().map(|at| Vector::from_lon_lat(at).0));

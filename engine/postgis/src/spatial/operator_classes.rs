@@ -15,7 +15,8 @@ use redoubt_functions::{Curve, Datum, Env, GistClass, Oid, Penalty};
 const DISTANCE: i16 = 13;
 const BOX_DISTANCE: i16 = 14;
 const TRAJECTORY_DISTANCE: i16 = 20;
-/// A factor that keeps a lower bound below the exact distance, even if that was rounded differently.
+/// A factor slightly below 1, by which an index's distance estimate is multiplied so that it stays below the exact
+/// distance despite rounding errors.
 const LOWER_BOUND_FACTOR: f64 = 1.0 - 1e-9;
 
 #[derive(Debug)]

@@ -98,7 +98,8 @@ pub fn box_operator_holds<const N: usize>(a: Extent<N>, strategy: i16, b: Extent
     }
 }
 
-/// Whether [`box_operator_holds`] could be true for some box contained in `around`.
+/// Whether a bounding box operator could be true for `b` and some box contained in `around`. See
+/// [`evaluate_box_operator`].
 pub fn may_hold_inside<const N: usize>(around: Extent<N>, strategy: i16, b: Extent<N>) -> bool {
     let opposite = match strategy {
         LEFT => OVER_RIGHT,

@@ -116,7 +116,7 @@ pub fn authority(env: &dyn Env, srid: i32) -> PgResult<Option<(String, i32)>> {
     Ok(row(env, srid)?.and_then(|row| row.authority.clone()))
 }
 
-/// Looks up an SRID by authority and code. This is the inverse of [`authority`].
+/// Looks up an SRID by authority and code. This is the inverse of [`authority_and_code`].
 pub fn srid_for_authority_code(env: &dyn Env, name: &str, code: i32) -> PgResult<Option<i32>> {
     if authority(env, code)? == Some((name.into(), code)) {
         return Ok(Some(code));
@@ -209,8 +209,9 @@ fn select(env: &dyn Env, column: &str, value: i32) -> PgResult<Vec<Vec<Datum>>> 
     Ok(env.select(&CallContext { function, ..CallContext::new(env) }, &query)?.1)
 }
 
-/// Returns the WHERE clause that selects the rows that are not built in. It calls no Redoubt-specific functions,
-/// because the reverse replication of an import runs it on real PostGIS.
+/// Returns the WHERE clause that selects the rows of `spatial_ref_sys` that are not built in. It calls no
+/// Redoubt-specific functions, because it also runs on real PostGIS when an imported database is replicated back to its
+/// source.
 fn dump_condition() -> String {
     let codes = Vec::from_iter(epsg::SYSTEMS.keys().copied());
     let bounds = Vec::from_iter(

@@ -154,8 +154,8 @@ impl Edge {
         if other.chord() < self.chord() { other } else { self }
     }
 
-    /// Like `crossing`, given this edge's pole. An end point that lies on the great circle counts as being on its
-    /// right, so a path through that point crosses only once.
+    /// Returns the point at which `other` crosses this edge, given the pole of this edge's great circle. An end point
+    /// that lies on the great circle counts as being on its right, so a path through that point crosses only once.
     fn crossing_with_pole(self, pole: Vector, other: Edge) -> Option<Vector> {
         let (from, to) = (pole.dot(other.0), pole.dot(other.1));
         let at = ((from > 0.0) != (to > 0.0)).then(|| (other.0 * to.abs() + other.1 * from.abs()).unit())?;

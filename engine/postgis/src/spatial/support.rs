@@ -14,8 +14,8 @@ const SUPPORT: &str = "postgis_index_supportfn";
 
 const OVERLAPS: ImpliedCondition = ImpliedCondition { operator: "&&", widening: None };
 const NEAR: ImpliedCondition = ImpliedCondition { operator: "&&", widening: Some("st_expand") };
-/// `&&&` compares all ordinates that both operands have, so the ordinates that the predicate ignores must be removed
-/// from one operand.
+/// The n-dimensional index condition implied by a distance predicate on X and Y. `&&&` compares all ordinates that both
+/// operands have, so the ordinates that the predicate ignores are removed from one operand.
 const NEAR_IN_XY: ImpliedCondition = ImpliedCondition { operator: "&&&", widening: Some("_st_expand_xy") };
 const NEAR_IN_XYZ: ImpliedCondition = ImpliedCondition { operator: "&&&", widening: Some("_st_expand_xyz") };
 

@@ -19,7 +19,7 @@ type AxisRanges = [[f64; 2]; 3];
 
 #[derive(Default)]
 pub struct Surface {
-    /// The points and lines.
+    /// The geography's points and lines, as unit vectors.
     paths: Vec<Vec<Vector>>,
     /// The polygons, each as its bounding box and its rings, with the shell first.
     polygons: Vec<(AxisRanges, Vec<Ring>)>,
@@ -57,7 +57,8 @@ impl Surface {
         surface
     }
 
-    /// Returns the surface for a function's argument at `position` 0 or 1, from the cache if possible.
+    /// Returns the spherical form of the geography in a function's argument at `position` 0 or 1, from the cache if
+    /// possible.
     pub fn for_argument(env: &dyn Env, position: usize, value: StoredGeometry<'_>) -> PgResult<Rc<Surface>> {
         let recent = cached::<SurfaceCache>(env);
         let mut recent = recent.0[position].borrow_mut();
@@ -79,8 +80,8 @@ impl Surface {
         bbox_of_points(of_paths.chain(self.polygons.iter().flat_map(|(sides, _)| corners(*sides))))
     }
 
-    /// Returns the shortest arc between two surfaces, in either direction. Returns `None` if its chord is longer than
-    /// `limit`, or if either surface is empty.
+    /// Returns the shortest arc between two geographies, in either direction. Returns `None` if its chord is longer
+    /// than `limit`, or if either geography is empty.
     pub fn shortest_arc_to(&self, other: &Surface, limit: f64) -> PgResult<Option<Edge>> {
         for (outer, inner) in [(self, other), (other, self)] {
             for path in inner.all_paths() {
@@ -102,7 +103,7 @@ impl Surface {
         Ok(best)
     }
 
-    /// Whether no point of `other` lies outside this surface. Between two points where the outlines intersect, it is
+    /// Whether no point of `other` lies outside this geography. Between two points where the outlines intersect, it is
     /// enough to test one point.
     pub fn covers(&self, other: &Surface) -> PgResult<bool> {
         for edge in other.all_paths().flat_map(edges) {
@@ -127,7 +128,7 @@ impl Surface {
         Ok(other.all_paths().next().is_some())
     }
 
-    /// Splits an edge at the points where it touches this surface's outline.
+    /// Splits an edge at the points where it touches this geography's outline.
     fn split_at_contacts(&self, edge: Edge) -> PgResult<Vec<Edge>> {
         let mut cuts = self.contacts(edge)?;
         cuts.extend([edge.0, edge.1]);

@@ -38,7 +38,7 @@ pub struct ReferenceSystem {
     vertical: Option<&'static str>,
     /// The shifts from this system's datum to WGS 84. Empty if the datum is unknown.
     shifts: Cow<'static, [DatumShift]>,
-    /// For each shift, a longitude/latitude system on the datum that the shift defines.
+    /// For each of this system's datum shifts, a longitude/latitude system on the datum that the shift defines.
     shifted_systems: Vec<OnceCell<PgResult<Proj>>>,
     has_named_grid: Cell<bool>,
 }

@@ -1,5 +1,6 @@
-//! Activations: the programs for a function's expressions and casts, linked to its variables and reused across calls. A
-//! single check validates all self-contained programs at once; see the README.
+//! Activation records of PL/pgSQL functions. Each holds the compiled programs for a function's expressions and casts,
+//! linked to its variables, and is reused across calls. Programs that run no user code and read no table
+//! (self-contained programs) are all validated by a single check; see the README.
 
 use super::expression::{Value, VariableShape};
 use super::machine::Machine;
@@ -17,25 +18,32 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_version::is_built_in;
 use std::sync::Arc;
 
-/// The maximum number of idle activations that a function caches. Only a recursive function has more than one.
+/// The maximum number of unused activation records (variable storage and compiled expressions) that a function caches
+/// for later calls. Only a recursive function has more than one.
 const MAX_IDLE_ACTIVATIONS: usize = 32;
-/// The generation of a program that must be validated individually. Real generations start after this value.
+/// The generation number of a compiled expression that must be validated individually before each run, instead of
+/// together with the function's other expressions. Real generation numbers start after this value.
 const NO_GENERATION: u64 = 0;
-/// The value of `Machine::verified_generation` while the activation's stamp may be out of date.
+/// The value of `Machine::verified_generation` while the catalogs, search path, user or settings may have changed since
+/// the function's compiled expressions were last validated.
 pub(super) const UNVERIFIED: u64 = u64::MAX;
 
 /// The source and target of a cast, each as (type, type modifier).
 pub(super) type CastKey = ((Oid, i32), (Oid, i32));
 
-/// The storage and linked programs for one call of a function, which later calls reuse.
+/// The activation record of a PL/pgSQL call: the storage for its variables, and its compiled expressions linked to that
+/// storage. Later calls reuse it.
 #[derive(Default)]
 pub(super) struct Activation {
-    /// The variables, followed by the programs' working slots. During a call they are moved into the `Machine`.
+    /// The function's variables, followed by the working slots of its compiled expressions. During a call they are
+    /// moved into the interpreter state (`Machine`).
     values: Vec<Datum>,
-    /// The linked programs: first those of the expressions, by program index, then those of the casts.
+    /// The compiled programs that are linked to this record's variables: first those of the expressions, by program
+    /// index, then those of the casts.
     programs: Vec<Option<Box<ActivationProgram>>>,
     casts: Vec<CastKey>,
-    /// The environment in which the programs of the current generation were validated.
+    /// The catalog state, search path, user and settings under which the compiled expressions of the current
+    /// `generation` were validated.
     stamp: Option<EnvironmentStamp>,
     generation: u64,
     /// For each row variable, the descriptor of the query row that was last assigned to it.
@@ -59,8 +67,8 @@ struct EnvironmentStamp {
 }
 
 impl EnvironmentStamp {
-    /// Captures the stamp of an environment. Returns `None` if other sessions have changed the catalogs since the
-    /// environment's scope was created.
+    /// Captures the catalog state, search path, user and settings of `env`. Returns `None` if other sessions have
+    /// changed the catalogs since the environment's scope was created.
     fn capture(env: &StatementEnv<'_>) -> Option<EnvironmentStamp> {
         let (catalogs, settings) = (env.catalog.state()?, env.tx.settings);
         let (search_path, formats) = (settings.search_path(), settings.formats());
@@ -78,7 +86,7 @@ impl EnvironmentStamp {
 }
 
 impl Function {
-    /// Returns an idle or new activation and its value slots, with all variables set to NULL.
+    /// Returns an unused or new activation record for a call, and its value slots, with all variables set to NULL.
     pub(super) fn activate(&self) -> (Box<Activation>, Vec<Datum>) {
         let idle = self.idle_activations.lock().pop();
         let mut activation = idle.unwrap_or_else(|| {
@@ -90,7 +98,7 @@ impl Function {
         (activation, values)
     }
 
-    /// Returns an activation and its value slots to the function's cache, for reuse by a later call.
+    /// Returns an activation record and its value slots to the function's cache, for reuse by a later call.
     pub(super) fn deactivate(&self, mut activation: Box<Activation>, mut values: Vec<Datum>) {
         values[..self.variables.len()].iter_mut().for_each(|value| value.set(Datum::Null));
         activation.values = values;
@@ -120,7 +128,8 @@ impl Activation {
 }
 
 impl Machine<'_> {
-    /// Whether a program is self-contained and still valid, so that it can be run with [`Machine::run_verified`].
+    /// Whether a compiled expression is still valid and needs no snapshot, so that it can be run with
+    /// [`Machine::run_verified_program`].
     #[inline(always)]
     pub fn is_verified(&mut self, number: usize) -> PgResult<bool> {
         match &self.activation.programs[number] {
@@ -162,8 +171,8 @@ impl Machine<'_> {
         self.activation.stamp.as_ref().is_some_and(|stamp| stamp.matches(env))
     }
 
-    /// Runs a program for which `is_verified` returned true. Returns the slot that holds its result until `take_output`
-    /// is called, and the result type.
+    /// Runs a compiled expression for which `is_program_verified` returned true. Returns the slot that holds its result
+    /// until `take_output` is called, and the result type.
     #[inline(always)]
     pub fn run_verified(&mut self, number: usize) -> PgResult<(Slot, ColumnType)> {
         let linked = self.activation.linked_program(number);
@@ -177,7 +186,7 @@ impl Machine<'_> {
         Ok((output, linked.ty))
     }
 
-    /// Runs a program that has been validated in `scope`.
+    /// Runs a compiled expression that has been validated in `scope`.
     pub fn run_linked(&mut self, number: usize, scope: &StatementScope<'_>) -> PgResult<Value> {
         let linked = self.activation.linked_program(number);
         let output = (run_in_scope(&mut linked.program, &mut self.values, scope)?, linked.ty);
@@ -194,8 +203,8 @@ impl Machine<'_> {
         &mut self.values[self.activation.linked_program(number).program.own_columns()]
     }
 
-    /// Links a program whose first columns are `variables`, and stores it at index `number`. Does nothing if it is
-    /// already there.
+    /// Links a compiled expression to the call's variables, and stores it at index `number`. Its first input columns
+    /// are `variables`. Does nothing if it is already there.
     pub fn link(
         &mut self,
         number: usize,
@@ -217,8 +226,8 @@ impl Machine<'_> {
         }
     }
 
-    /// Records that a self-contained program is valid in the cached scope. No user code may have run since that scope
-    /// was created.
+    /// Records that a compiled expression that needs no snapshot is valid in the cached statement scope. No user code
+    /// may have run since that scope was created.
     pub fn mark_verified(
         &mut self,
         number: usize,

@@ -39,8 +39,8 @@ pub(super) struct Input {
 /// An SQL expression or statement in a PL/pgSQL body.
 pub(super) struct Expression {
     pub origin: SqlOrigin,
-    /// The index of the expression's program in an `Activation`. If the expression appends to an array, the next index
-    /// is the program for the appended element.
+    /// The index of this expression's compiled program in a call's activation record. If the expression appends to an
+    /// array, the next index is the program for the appended element.
     pub program_index: usize,
     /// If the expression is a row constructor, a bit mask of those among its first 64 fields that are untyped literals.
     pub untyped_fields: u64,
@@ -184,8 +184,8 @@ impl Expression {
         self.origin.annotate_error(error)
     }
 
-    /// Annotates an error from the expression's program with the expression's text, but only if the error has a
-    /// position or the expression is a cursor argument.
+    /// Adds the expression's text to an error raised while evaluating it, but only if the error has a position or the
+    /// expression is a cursor argument.
     #[cold]
     pub fn annotate_program_error(&self, error: PgError) -> PgError {
         let is_named =
@@ -232,8 +232,8 @@ impl Expression {
         same_tables && self.inputs.iter().zip(shapes).all(|(input, shape)| shape.matches(machine, input.slot))
     }
 
-    /// Returns the names and types of the variables, as query parameters. Every analysis starts with this call, and the
-    /// first one also sends the escape warnings.
+    /// Returns the names and types of the variables, as query parameters. Every analysis of the expression starts with
+    /// this call, so the first call also sends the warnings about backslash escapes.
     pub fn params(&self, machine: &Machine<'_>) -> Params {
         let (tx, warnings) = (machine.caller.tx, std::mem::take(&mut *self.escape_warnings.lock()));
         if !warnings.is_empty() && tx.settings.bool(Parameter::EscapeStringWarning) {

@@ -21,7 +21,8 @@ use std::collections::VecDeque;
 
 const FIRST_BATCH_ROWS: usize = 10;
 const LATER_BATCH_ROWS: usize = 50;
-/// A batch ends early when it reaches this size, so that a loop over large values stays within the memory limit.
+/// The maximum size of a batch of rows that a FOR loop prefetches. It keeps a loop over large values within the memory
+/// limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The source of a loop's rows.
@@ -56,7 +57,8 @@ struct PrefetchedRows {
     next_size: usize,
     has_effects: bool,
     is_at_end: bool,
-    /// The error from fetching the row after these. It is only raised if the loop reaches that row.
+    /// The error raised when fetching the row that follows the prefetched ones. It is only reported if the loop reaches
+    /// that row.
     error: Option<PgError>,
 }
 

@@ -22,16 +22,17 @@ use redoubt_txn::Snapshot;
 use redoubt_version::Leniency;
 use std::cell::RefCell;
 
-/// The session's loop queries, with one entry per active loop and the outermost first.
+/// The queries of a session's running FOR loops whose bodies may end the transaction, with the outermost loop first.
 #[derive(Default)]
 pub(crate) struct LoopQueries(RefCell<Vec<Entry>>);
 
 enum Entry {
     Running(Box<Query>),
-    /// The remaining rows, and the number of rows that the statement returned or modified.
+    /// The query has ended, and its remaining rows are stored. The second field is the number of rows that the
+    /// statement returned or modified.
     Materialized(Box<StoredRows>, u64),
-    /// Materializing the rows failed. The loop then fails too, even if the planner ignored the error of the call that
-    /// triggered it.
+    /// Materializing the loop's remaining rows failed with this error. The loop raises it at its next fetch, because
+    /// the error may not have been raised elsewhere: the planner ignores some errors of the functions that it calls.
     Failed(PgError),
     /// The entry has been temporarily taken out in order to run its query.
     InUse,
@@ -44,8 +45,7 @@ struct Query {
     meter: NestedMeter,
     /// The functions that the statement has called; see [`StatementScope::swap_calls`].
     calls: Vec<(Oid, Oid)>,
-    /// The number of switches to an owner's role and the number of subtransactions that were active when the loop
-    /// started.
+    /// The nesting depths when the loop started: of code running as an object's owner, and of subtransactions.
     nesting_at_start: (u32, usize),
 }
 
@@ -121,9 +121,10 @@ impl Caller<'_> {
         })
     }
 
-    /// Materializes the remaining rows of loops before a utility statement, because the loop's body may drop or rewrite
-    /// what the query reads, unless `redoubt.strict` is on. The rows must not be computed as a routine's owner, under a
-    /// routine's settings or in an inner subtransaction, so this is also called before any of those begins.
+    /// Materializes the remaining rows of running FOR loops, unless `redoubt.strict` is on. This is called before a
+    /// utility statement, which may drop or rewrite what a loop's query reads. It is also called before switching to a
+    /// routine's owner, applying a routine's settings or starting a subtransaction, because the rows must not be
+    /// computed in any of those states.
     #[inline]
     pub(crate) fn materialize_loop_queries_early(self) -> PgResult<()> {
         if self.routines.loop_queries.is_empty() || self.tx.rejects(Leniency::DdlUnderInnerQuery) {
@@ -137,8 +138,8 @@ impl Caller<'_> {
         })
     }
 
-    /// Calls `materialize_loop_queries_early` if the routine that is about to be called has SECURITY DEFINER or a SET
-    /// clause.
+    /// Materializes the remaining rows of running FOR loops if the routine that is about to be called has SECURITY
+    /// DEFINER or a SET clause, so that they are not computed with its role or settings.
     #[inline]
     pub(crate) fn before_call(self, routine: &PgProc) -> PgResult<()> {
         if routine.prosecdef || routine.proconfig.is_some() {
@@ -172,7 +173,8 @@ impl Caller<'_> {
 }
 
 impl Machine<'_> {
-    /// Discards the cached scope and calls [`Caller::materialize_loop_queries_early`], if there are any loop queries.
+    /// Materializes the remaining rows of the session's running FOR loops, if there are any, after discarding the
+    /// cached statement scope. See [`Caller::materialize_loop_queries_early`].
     #[inline]
     pub fn materialize_loop_queries_early(&mut self) -> PgResult<()> {
         if self.caller.routines.loop_queries.is_empty() {

@@ -24,7 +24,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The current position of a call, which its callees include in their reported context.
+/// The current position in a PL/pgSQL call, which the functions that it calls include in their reported context.
 pub(crate) struct Frame {
     pub function: Arc<Function>,
     pub line: u32,
@@ -37,18 +37,21 @@ pub(crate) struct Frame {
 pub(super) struct Machine<'s> {
     pub caller: Caller<'s>,
     pub function: &'s Arc<Function>,
-    /// The variables, followed by the working slots of the activation's programs.
+    /// The function's variables, followed by the working slots of its compiled expressions.
     pub values: Vec<Datum>,
     pub activation: Box<Activation>,
     /// The environment of the calling statement.
     pub caller_env: Option<&'s StatementEnv<'s>>,
-    /// The activation's generation while its stamp is known to be valid, and otherwise `UNVERIFIED`.
+    /// The generation number of the call's compiled expressions that are known to be valid in the current environment,
+    /// or `UNVERIFIED_GENERATION` if the environment may have changed.
     pub verified_generation: Cell<u64>,
-    /// The environment in which the stamp was verified. `None` if it was verified in `scope`.
+    /// The environment in which the call's compiled expressions were last verified. `None` if they were verified in
+    /// `cached_scope`.
     pub verified_env: Option<&'s StatementEnv<'s>>,
-    /// Whether only self-contained programs have run since `scope` was created.
+    /// Whether `cached_scope` is still up to date, because only expressions that run no user code and read no table
+    /// have run since it was created.
     pub is_scope_fresh: Cell<bool>,
-    /// Whether the call's [`Frame`] already shows the current statement.
+    /// Whether the call's [`CallFrame`] already shows the current statement.
     is_frame_current: Cell<bool>,
     /// The types of the values that CASE statements are testing, by slot.
     case_value_types: Vec<(Slot, ColumnType)>,
@@ -70,8 +73,8 @@ pub(super) struct Machine<'s> {
     pub results: Option<Box<StoreWriter>>,
     /// The value of the RETURN statement.
     pub return_value: Option<Value>,
-    /// The [`Expression::untyped_fields`] of the returned expression. These fields have become `text`, but error
-    /// messages report them as untyped literals.
+    /// If the returned expression is a row constructor, a bit mask of its fields that are untyped literals. These
+    /// fields have become `text`, but error messages report them as untyped literals.
     pub return_untyped_fields: u64,
     /// The columns that the caller expects, if the function is declared to return `record`.
     pub expected_columns: Option<TupleDesc>,
@@ -89,7 +92,7 @@ pub(super) struct Machine<'s> {
     pub writing_loops: u32,
     /// The bound cursors that have been opened under their declared names since their block was entered.
     pub open_cursors: Vec<Slot>,
-    /// The value of `Routines::utilities_run` when the call started.
+    /// The number of utility statements that the session's PL/pgSQL code had run when this call started.
     pub utilities_before: u64,
 }
 
@@ -256,7 +259,7 @@ impl<'s> Machine<'s> {
         Ok(self.take_output(output))
     }
 
-    /// The slow path of `evaluate`, for an expression that has no verified program.
+    /// Evaluates an expression by the slow path, because it has no compiled program that is known to be valid.
     #[inline(never)]
     pub fn evaluate_unverified(&mut self, expression: &Expression) -> PgResult<Value> {
         if let Some(value) = expression.simple_value(self)? {

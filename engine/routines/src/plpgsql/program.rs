@@ -40,9 +40,9 @@ pub(crate) struct Function {
     pub(super) reads_system_columns: bool,
     /// The indexes of the `TRIGGER_VARIABLES` that the body mentions. The others are not assigned values.
     pub(super) named_trigger_variables: Vec<usize>,
-    /// The number of program indexes that the function's expressions use.
+    /// The number of compiled programs that the function's expressions need in an activation record.
     pub(super) program_count: usize,
-    /// The activations that are not in use by any call.
+    /// The cached activation records (variable storage and compiled expressions) that no call is using.
     #[allow(clippy::vec_box, reason = "each call moves one out and in")]
     pub(super) idle_activations: Mutex<Vec<Box<Activation>>>,
     /// Whether the function uses the types of table rows or columns.
@@ -52,7 +52,7 @@ pub(crate) struct Function {
     /// The catalog lookups made to resolve the function's types. `None` if other sessions were changing the catalogs at
     /// the time.
     pub(super) catalog_dependencies: Option<Dependencies>,
-    /// A leniency that the function needed in order to compile, if any.
+    /// A construct in the function that is only accepted while `redoubt.strict` is off, if it has one.
     pub(super) leniency: Option<Leniency>,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Variable {
     pub ty: VariableType,
     pub constant: bool,
     pub not_null: bool,
-    /// For a bound cursor, its index in `Function::cursors`.
+    /// For a bound cursor, its index in `CompiledFunction::cursors`.
     pub cursor: Option<usize>,
 }
 
@@ -188,7 +188,8 @@ pub(super) enum StatementOp {
     Assign {
         target: Target,
         value: Expression,
-        /// The cached result of [`Target::plain_type`].
+        /// The type whose non-NULL values can be stored in the target without a cast or a check, or 0. This caches
+        /// [`Target::directly_assignable_type`].
         plain_type: Oid,
     },
     If {

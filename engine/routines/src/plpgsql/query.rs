@@ -473,8 +473,8 @@ impl<'s> Machine<'s> {
         Ok(Some(RowStream::Materialized { columns, rows, current: Vec::new(), processed }))
     }
 
-    /// Executes a CALL. The called procedure may end transactions if this one may. Its output parameters are assigned
-    /// to the variables passed as the corresponding arguments.
+    /// Executes a CALL. The called procedure may end transactions if the calling one may. Its output parameters are
+    /// assigned to the variables passed as the corresponding arguments.
     fn call(&mut self, query: &Expression, call: &FuncCall) -> PgResult<()> {
         self.begin_statement()?;
         let (params, values) = (query.params(self), query.values(self));

@@ -86,9 +86,9 @@ impl<'s> Machine<'s> {
         Ok(())
     }
 
-    /// For RETURN QUERY EXECUTE, removes all statements but the last from `dynamic`, runs them, and returns the number
-    /// of rows that they added to the result. If one of them does not match the result type, PostgreSQL would reject
-    /// the text; in that case none of them adds rows.
+    /// Runs all but the last statement of a RETURN QUERY EXECUTE, removes them from `dynamic`, and returns the number
+    /// of rows that they added to the result. If one of them does not match the result type, which PostgreSQL would
+    /// reject, none of them adds rows.
     fn return_all_but_last(&mut self, dynamic: &mut DynamicSql) -> PgResult<u64> {
         let earlier = dynamic.statements.len().saturating_sub(1);
         let (rows_before, mut all_fit) = (self.result_rows().store.len(), true);

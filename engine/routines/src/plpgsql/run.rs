@@ -22,7 +22,7 @@ pub(super) enum Flow {
 }
 
 impl Machine<'_> {
-    /// Runs statements in sequence, and then restores the current position.
+    /// Runs statements in sequence, and then restores the position (line and activity) that errors report.
     #[inline(never)]
     pub fn run(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let before = (self.line, self.activity);
@@ -31,7 +31,7 @@ impl Machine<'_> {
         Ok(flow)
     }
 
-    /// Like `run`, but leaves the current position at the last statement that was executed.
+    /// Runs statements in sequence, and leaves the position that errors report at the last statement that was executed.
     #[inline(always)]
     fn run_without_restoring_position(&mut self, statements: &[Statement]) -> PgResult<Flow> {
         let backend = &self.caller.tx.session_info.backend;

@@ -36,7 +36,7 @@ pub struct Routines {
     sql: RefCell<FxHashMap<CallSignature, CachedSqlFunction>>,
     plpgsql: RefCell<FxHashMap<CallSignature, Arc<Function>>>,
     /// The (trigger function, table) pairs that have their own compiled body. These do not count towards
-    /// `MAX_FUNCTIONS`.
+    /// `MAX_CACHED_FUNCTIONS`.
     trigger_tables: RefCell<FxHashSet<(Oid, Oid)>>,
     pub(crate) plan_registry: PlanRegistry,
     /// The casts that have been compiled for PL/pgSQL functions.
@@ -55,11 +55,11 @@ pub struct Routines {
     pub(crate) refint_began_with_delete: RefCell<FxHashMap<(Oid, String), bool>>,
     /// The current positions of the running PL/pgSQL functions, with the outermost first.
     pub(crate) stack: RefCell<Vec<crate::plpgsql::Frame>>,
-    /// The running SQL-language functions, which are interleaved with the calls in `stack`.
+    /// The running SQL-language functions, whose calls are interleaved with those in `plpgsql_stack`.
     pub(crate) sql_stack: RefCell<Vec<super::sql::SqlFrame>>,
 }
 
-/// The part of [`Routines`] that is transferred when a session moves to another instance.
+/// The part of [`RoutineState`] that is transferred when a session moves to another instance.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct MovedRoutines {
     unnamed_portals: u32,
@@ -124,8 +124,8 @@ impl Routines {
         function.proc_row.as_ref().is_some_and(|made_of| Arc::ptr_eq(made_of, row)).then(|| function.clone())
     }
 
-    /// Returns the value of [`CallSignature::table`] for a trigger. Beyond `MAX_TRIGGER_TABLES` it is 0, so that the
-    /// remaining tables share one compiled body.
+    /// Returns the table OID to use in the cache key of a trigger function's compiled body. Once `MAX_TRIGGER_TABLES`
+    /// tables have their own, it is 0, so that the remaining tables share one compiled body.
     pub(crate) fn trigger_table_key(&self, function: Oid, table: Oid) -> Oid {
         let mut pairs = self.trigger_tables.borrow_mut();
         let has_own = pairs.contains(&(function, table))

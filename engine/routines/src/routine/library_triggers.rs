@@ -29,7 +29,8 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("ttdummy", ttdummy),
 ];
 
-/// Whether `symbol` names one of these trigger functions.
+/// Whether `symbol` names a trigger function that PostgreSQL provides in a loadable library, such as `autoinc` or
+/// `moddatetime`.
 pub fn is_library_trigger(symbol: &str) -> bool {
     FUNCTIONS.iter().any(|(name, _)| *name == symbol)
 }

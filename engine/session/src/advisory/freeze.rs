@@ -13,7 +13,8 @@ use std::time::Duration;
 /// How often a waiting lock request checks for interrupts.
 const INTERRUPT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A lock's tag and mode, and the number of times that its session has acquired it.
+/// An advisory lock of a session that is moving to another instance: its tag, its mode, and the number of times that
+/// the session has acquired it.
 pub(crate) type MovedLock = (LockTag, LockMode, u32);
 
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub(crate) struct Freeze {
     thawed: Condvar,
 }
 
-/// The advisory locks that were held when the freeze began.
+/// The advisory locks that were held when the instance stopped granting them in order to move sessions.
 #[derive(Default)]
 struct LocksAtFreeze {
     by_process: FxHashMap<i32, Vec<(LockTag, LockMode)>>,
@@ -31,7 +32,7 @@ struct LocksAtFreeze {
 }
 
 impl Freeze {
-    /// Blocks while advisory locks are frozen.
+    /// Blocks while the instance grants no advisory locks because sessions are being moved.
     pub(super) fn wait(&self, backend: &Backend) -> PgResult<()> {
         let is_on = || self.is_on.load(Ordering::SeqCst);
         while is_on() {
@@ -56,7 +57,7 @@ impl Instance {
         *self.advisory_freeze.held.lock() = held;
     }
 
-    /// Ends the freeze, so that advisory locks are granted again.
+    /// Resumes granting advisory locks after [`Instance::freeze_advisory_locks`].
     pub fn thaw_advisory_locks(&self) {
         self.advisory_freeze.is_on.store(false, Ordering::SeqCst);
         *self.advisory_freeze.held.lock() = LocksAtFreeze::default();
@@ -81,7 +82,8 @@ impl Session {
         self.info.backend.has_session_locks()
     }
 
-    /// Releases and returns the advisory locks that the session held when the freeze began.
+    /// Releases and returns the advisory locks that the session held when the instance stopped granting them, so that
+    /// the session can move to another instance.
     pub(crate) fn release_advisory_locks_for_move(&self) -> Vec<MovedLock> {
         let held = self.instance.advisory_freeze.held.lock().by_process.remove(&self.process_id());
         let release = |(tag, mode)| {
@@ -92,9 +94,9 @@ impl Session {
         held.into_iter().flatten().map(release).filter(|(_, _, count)| *count > 0).collect()
     }
 
-    /// Reacquires a moved session's advisory locks on the frozen target instance. A lock that a local session held when
-    /// the freeze began conflicts even if it has been released since, because its holder may have written data under
-    /// it.
+    /// Reacquires a moved session's advisory locks on its new instance, which grants no others meanwhile. Fails if a
+    /// local session held a conflicting lock when the instance stopped granting them. That applies even if the lock has
+    /// been released since, because its holder may have written data under it.
     pub(crate) fn reacquire_advisory_locks(&self, locks: &[MovedLock]) -> PgResult<()> {
         let taken =
             || PgError::new(code::LOCK_NOT_AVAILABLE, "advisory lock held by a session of the next instance");

@@ -11,8 +11,8 @@ use redoubt_statement::settings::Parameter;
 use redoubt_txn::Xid;
 use std::sync::Arc;
 
-/// Runs a job and records its outcome. Only fails if the bookkeeping tables cannot be updated; the run is then resolved
-/// as after a crash.
+/// Runs a job and records its outcome. Fails only if the `pg_cron` tables cannot be updated. The scheduler then treats
+/// the run as if a crash had interrupted it.
 pub(super) fn run(instance: &Arc<Instance>, job: &Job, due_us: i64) -> PgResult<()> {
     let opened = open(instance, job);
     let (pid, xid) =

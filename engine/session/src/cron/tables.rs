@@ -125,17 +125,19 @@ pub(super) fn jobs(tx: Transaction<'_>, launches: bool) -> PgResult<Vec<Job>> {
     query(tx, READ, &[])?.iter().map(job).collect()
 }
 
-/// Skips runs that were missed more than a minute ago, so that a new writer only catches up after a failover or a
-/// resume from pause. After a restore or a backtrack, older runs look missed too, and those jobs may be exactly what
-/// was meant to be undone. An interrupted run stays due.
+/// Skips the runs that were missed more than a minute ago. A new writer therefore makes up only for runs missed during
+/// a failover or a resume from pause. An interrupted run stays due.
+///
+/// After a restore or a backtrack, older runs look missed too. They must not be repeated, because their effects may be
+/// exactly what the user meant to undo.
 pub(super) fn skip_old_times(tx: Transaction<'_>) -> PgResult<()> {
     const SKIP: &str = "UPDATE cron.job_progress SET done_until = now() - interval '1 minute'
         WHERE attempts = 0 AND done_until < now() - interval '1 minute'";
     query(tx, SKIP, &[]).map(drop)
 }
 
-/// Resets progress timestamps that were recorded while the clock was ahead. A run that is only slightly in the future
-/// is not repeated.
+/// Resets the jobs' progress timestamps that lie in the future because the clock was ahead when they were recorded. If
+/// a job's last run is only slightly in the future, that run is not repeated.
 pub(super) fn reset_future_times(tx: Transaction<'_>) -> PgResult<()> {
     const AHEAD: &str = "SELECT jobid, schedule FROM cron.job_progress WHERE runid IS NULL AND done_until > clock_timestamp()";
     const PULL_BACK: &str = "UPDATE cron.job_progress

@@ -89,7 +89,7 @@ fn always_false(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
 
 /// `pg_sleep`. It waits on the session's interrupts, so that a cancel ends it immediately.
 fn sleep(env: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
-    /// An upper bound that is longer than any session lasts.
+    /// The cap on the argument of `pg_sleep`. It is longer than any session lasts.
     const MAX_SECONDS: f64 = 1e9;
     let seconds = args[0].as_float8()?;
     if seconds > 0.0 {

@@ -28,7 +28,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
 
 /// The timeline ID. A volume has only one timeline.
 const TIMELINE: i32 = 1;
-/// `wal_segment_size` is 2 to this power.
+/// The base-2 logarithm of `wal_segment_size`.
 const SEGMENT_BITS: u32 = 24;
 
 /// `age(xid)`. `relfrozenxid` and `datfrozenxid` always hold the first normal XID. Nothing ever needs freezing, so that

@@ -152,7 +152,8 @@ fn require_relation(env: &Env<'_>, oid: Oid) -> PgResult<Arc<Relation>> {
         .ok_or_else(|| PgError::internal(format!("cache lookup failed for relation {oid}")))
 }
 
-/// Bits of `pg_trigger.tgtype` (PostgreSQL's src/include/catalog/pg_trigger.h).
+/// The bit of `pg_trigger.tgtype` for a row-level trigger. The bits are those of PostgreSQL's
+/// src/include/catalog/pg_trigger.h.
 const TRIGGER_ROW: i16 = 1;
 const TRIGGER_BEFORE: i16 = 2;
 const TRIGGER_INSERT: i16 = 4;

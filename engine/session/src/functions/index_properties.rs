@@ -95,7 +95,8 @@ fn orders_by_distance(env: &Env<'_>, method: Oid, family: Oid) -> PgResult<bool>
 
 /// Whether the index can return the column's values (the `returnable` property).
 fn can_return_column(env: &Env<'_>, method: Oid, family: Oid, is_key: bool) -> PgResult<bool> {
-    /// The numbers of GiST's support functions that convert a value to a stored key, and a stored key back to a value.
+    /// The number of GiST's support function that converts a value to a stored key. The fetch function converts it
+    /// back.
     const COMPRESS: i16 = 3;
     const FETCH: i16 = 9;
     match method {

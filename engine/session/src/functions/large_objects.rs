@@ -78,8 +78,8 @@ struct OpenLargeObject {
     oid: Oid,
     number: i32,
     position: u64,
-    /// A read-only descriptor keeps the snapshot from when it was opened. A writable one has no snapshot and sees the
-    /// latest commits.
+    /// The snapshot of a read-only descriptor, taken when it was opened. `None` for a writable descriptor, which sees
+    /// the latest commits.
     snapshot: Option<Snapshot>,
     level: usize,
 }

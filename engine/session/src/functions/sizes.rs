@@ -226,7 +226,7 @@ fn in_tablespace(env: &Env<'_>, tablespace: Oid) -> PgResult<impl Fn(&PgClass) -
 
 /// The units of `pg_size_pretty`, each with the base-2 logarithm of its size in bytes.
 const UNITS: [(&str, u32); 6] = [("bytes", 0), ("kB", 10), ("MB", 20), ("GB", 30), ("TB", 40), ("PB", 50)];
-/// A number below this limit is shown in its current unit rather than the next larger one.
+/// The number at which `pg_size_pretty` switches to the next larger unit.
 const PRETTY_LIMIT: i128 = 10 * 1024;
 
 fn size_pretty(_: &Env<'_>, _: &Context<'_>, args: &[Datum]) -> PgResult<Datum> {
@@ -318,7 +318,7 @@ fn number_length(text: &str) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// Tests the output of `pg_size_pretty`. The expected values were taken from PostgreSQL 15.18.
     #[test]
     fn sizes_are_written_with_units() {
         let check = |size: i64, expect: &str| assert_eq!(format_size(i128::from(size)), expect, "{size}");

@@ -347,7 +347,8 @@ fn null(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Null)
 }
 
-/// Does nothing: the counters are always current, and there are no SLRU counters to reset.
+/// Implements the statistics functions that have nothing to do in Redoubt, such as `pg_stat_clear_snapshot`: the
+/// counters are always current, and there are no SLRU counters to reset.
 fn no_op(_: &Env<'_>, _: &Context<'_>, _: &[Datum]) -> PgResult<Datum> {
     Ok(Datum::Void)
 }

@@ -93,7 +93,7 @@ fn call(function: &str, context: &CallContext<'_>, args: &[Datum]) -> PgResult<D
     builtin(function).ok_or_else(|| PgError::internal("a function is missing"))?(context, args)
 }
 
-/// `text @@ tsquery` and `text @@ text`.
+/// Implements the operators `text @@ tsquery` and `text @@ text`.
 fn text_matches(env: &StatementEnv<'_>, context: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let (text, query) = args.split_at(args.len().min(1));
     let vector = call_with_current_config("to_tsvector_byid", env, context, text)?;

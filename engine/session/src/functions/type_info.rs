@@ -56,7 +56,7 @@ fn columns_length(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -
     Ok(Datum::Int4(bytes as i32))
 }
 
-/// Whether a row's `salary` is 700 or more.
+/// The regression suite's `overpaid` function: returns whether a row's `salary` is 700 or more.
 fn overpaid(env: &StatementEnv<'_>, _: &CallContext<'_>, args: &[Datum]) -> PgResult<Datum> {
     let Datum::Record(record) = &args[0] else { return Err(args[0].mismatch("record")) };
     match env.catalog.composite_desc(record.type_oid)?.position("salary").and_then(|at| record.fields.get(at))

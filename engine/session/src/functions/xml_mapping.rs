@@ -31,7 +31,7 @@ pub(super) const BUILTINS: FunctionTable = session_functions! {
     "database_to_xml_and_xmlschema": |env, context, args| map(env, context, args, database, Parts::Both);
 };
 
-/// The most memory needed to escape a namespace, as a multiple of its size. The same factor applies to writing the
+/// The most memory needed to escape an XML namespace, as a multiple of its size. The same factor applies to writing the
 /// escaped namespace into the tags.
 const NAMESPACE_COPIES: usize = 12;
 

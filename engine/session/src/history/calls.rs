@@ -18,14 +18,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A session clears its cache of statements when it reaches this size.
+/// The number of distinct statements for which a session keeps counts. At this number it clears them and starts again.
 const MAX_PER_SESSION: usize = 256;
-/// The maximum number of new statements between two samples. Further ones are counted under [`StatementKey::default`].
+/// The maximum number of new distinct statements that are counted between two samples of the history. Further ones are
+/// counted together, under the default [`HistoryKey`].
 const MAX_NEW: usize = 2000;
-/// The maximum number of new statements between two samples whose plans are captured without a request.
+/// The maximum number of new statements between two samples of the history whose plans are captured automatically.
+/// Other plans are captured only on request.
 const MAX_NEW_PLANS: usize = 16;
 
-/// An instance's per-statement counters. The sampler drops those that no session refers to.
+/// An instance's per-statement call counters, for the console's history. The sampler thread drops the counters that no
+/// session refers to.
 #[derive(Default)]
 pub(crate) struct CallStatistics {
     pub(super) is_on: AtomicBool,
@@ -70,7 +73,8 @@ pub(crate) struct SessionCalls {
 struct TrackedStatement {
     shared: Arc<Counters>,
     unpublished: Counts<u64>,
-    /// The statement's last plan. The weak reference prevents the address from being reused.
+    /// The statement's last plan. Holding a weak reference keeps the plan's address, which is a key of `by_plan`, from
+    /// being reused.
     plan: Weak<Plan>,
 }
 
@@ -106,7 +110,8 @@ impl CallStatistics {
         });
     }
 
-    /// Returns the counters for the running statement, and whether they are its own rather than the overflow counters.
+    /// Returns the counters for the running statement. Also returns false if too many statements are new, so that these
+    /// are the shared overflow counters.
     fn counters_of(&self, running: &Activity) -> (Arc<Counters>, bool) {
         let (id, text) = redact::statement(running.statement());
         let statement = HistoryKey { database: running.database, user: running.user, id };

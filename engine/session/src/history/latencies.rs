@@ -1,6 +1,6 @@
 //! A histogram of statement latencies, with four buckets per power of two.
 
-/// The count of each bucket. The vector ends at the last bucket in use.
+/// A histogram of statement latencies, as the count of each bucket. The vector ends at the last bucket in use.
 #[derive(Default)]
 pub struct Latencies(Vec<u64>);
 

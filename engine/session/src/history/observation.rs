@@ -13,7 +13,7 @@ use std::hash::BuildHasher;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A callback that receives each observation. It runs on the sampler's thread and must not block.
+/// A callback that receives each sample of the active sessions. It runs on the sampler's thread and must not block.
 pub type Observer = Box<dyn FnMut(&Instance, Observation) + Send>;
 
 /// One sample of the active sessions, and the counts accumulated since the previous sample.
@@ -43,9 +43,9 @@ pub struct Observation {
 pub struct ObservedSession {
     /// The statement that the session is running.
     pub statement: HistoryKey,
-    /// `wait_event_type` and `wait_event`.
+    /// The session's `wait_event_type` and `wait_event`, if it is waiting.
     pub wait: Option<(&'static str, &'static str)>,
-    /// `application_name`.
+    /// The session's `application_name`.
     pub application: String,
     /// The client's address, or `None` for a Unix-domain socket or a worker.
     pub client: Option<IpAddr>,
@@ -60,7 +60,7 @@ pub struct ObservedStatement {
     pub calls: u64,
     /// The total time of the calls, including planning and the wait for a write quorum.
     pub time_us: u64,
-    /// Rows returned or changed.
+    /// The number of rows that the calls returned or changed.
     pub rows: u64,
     /// The statement's plan, if the statement was sampled, is new, or was requested with [`Instance::request_plan`].
     pub plan: Option<ObservedPlan>,
@@ -116,7 +116,7 @@ impl Instance {
 }
 
 impl Session {
-    /// Excludes this session from observations, so that viewing the history does not add to it.
+    /// Excludes this session from the history's samples, so that viewing the history does not add to it.
     pub fn mark_as_observer(&self) {
         self.registration.activity.lock().is_observer = true;
     }

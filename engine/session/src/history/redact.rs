@@ -95,7 +95,8 @@ impl UnquotedValueDetector {
         }
     }
 
-    /// Whether `token` is such a value. Must be called for every token, in order.
+    /// Whether `token` is a setting's value or a password that is written as an identifier. Must be called for every
+    /// token, in order.
     fn is_value(&mut self, before: &str, token: &str) -> bool {
         self.in_setting = self.may_set && (self.in_setting || is_any(before, &["set"])) && token != "(";
         let begins = self.in_setting && is_any(before, &["=", "to"]);

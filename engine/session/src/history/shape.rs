@@ -3,8 +3,8 @@
 
 use std::hash::Hasher;
 
-/// Hashes a text such that texts with the same hash have the same query ID. Numbers, plain strings and block comments
-/// are ignored, up to the first construct that needs the real lexer.
+/// Hashes a statement's text without its numbers, plain strings and block comments. Texts with the same hash have the
+/// same query ID. From the first construct that needs the real lexer on, the text is hashed unchanged.
 pub(super) fn hash(text: &str, mut hasher: impl Hasher) -> u64 {
     let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     // Numbers after ORDER BY and GROUP BY are column positions, so they are hashed.

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Registration {
-    /// Returns the cancel key and the `pg_stat_activity` row. The session handle does not move, because its statistics
-    /// and interrupts belong to this instance.
+    /// Returns the session's cancel key and its `pg_stat_activity` row, for its move to another instance. The session
+    /// handle does not move, because its statistics and interrupts belong to this instance.
     pub(crate) fn export_for_move(&self) -> ((i32, CancelSecret), MovedActivity) {
         let Registration { process_id, secret, activity, handle: _, waker: _, instance: _ } = self;
         ((*process_id, *secret), activity.lock().export_for_move())

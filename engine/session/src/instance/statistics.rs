@@ -73,7 +73,8 @@ impl Totals {
 }
 
 impl Instance {
-    /// Collects and returns the totals, up to the last message that each session has processed.
+    /// Collects and returns the instance's cumulative statistics, up to the last message that each session has
+    /// processed.
     pub(crate) fn totals(&self) -> MutexGuard<'_, Totals> {
         let sessions = self.sessions.lock();
         let mut totals = self.totals.lock();

@@ -48,9 +48,9 @@ pub(super) struct ProcessInfo {
     pub client: Option<Client>,
     pub virtual_xid: Option<(u32, u32)>,
     pub xid: u32,
-    /// A label shown instead of the command tag of `running`.
+    /// A label, such as `PARSE` or `BIND`, that is shown instead of the running statement's command tag.
     pub phase: Option<&'static str>,
-    /// The beginning of the running statement.
+    /// The beginning of the running statement's text.
     pub running: String,
     pub is_waiting: bool,
 }

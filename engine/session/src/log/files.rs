@@ -13,7 +13,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The collector is process-wide, like the server's own events. `tracing` must not be used while it is locked.
+/// The state of `logging_collector`. It is process-wide, because the server's own log events are too. `tracing` must
+/// not be used while it is locked.
 static COLLECTOR: Mutex<Option<Collector>> = Mutex::new(None);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,7 +50,7 @@ struct Collector {
 
 struct LogFile {
     file: File,
-    /// Relative to the data directory, unless `log_directory` is absolute.
+    /// The file's path. It is relative to the data directory, unless `log_directory` is absolute.
     path: PathBuf,
     bytes: u64,
 }
@@ -240,8 +241,8 @@ impl Collector {
         }
     }
 
-    /// Opens the files of those `formats` that are enabled, with names for the time `at_us`, and closes those of the
-    /// others.
+    /// Opens a file for each of `formats` that is enabled, named for the time `at_us`. Closes the file of each of
+    /// `formats` that is disabled.
     fn open(&mut self, formats: &[Format], at_us: i64, may_truncate: bool) -> PgResult<()> {
         for &format in formats {
             let (path, slot) = (file_path(&self.settings, format, at_us), &mut self.files[format as usize]);

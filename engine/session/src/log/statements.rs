@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8};
 
 const STATEMENTS: u8 = 1;
 const TEMPORARY_FILES: u8 = 2;
-/// Longer texts are not searched for an EXECUTE, because parsing them could consume a cancel that is meant for the
-/// statement.
+/// The length of the longest query text that is searched for an EXECUTE in order to log its PREPARE. Parsing a longer
+/// text could consume a cancel request that is meant for the statement.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
 /// The name and the parameters of a statement of the extended protocol.
@@ -22,14 +22,15 @@ type BindLogInfo = (String, Option<String>);
 /// A session's statement logging state. Only the session's own thread uses it.
 #[derive(Default)]
 pub(super) struct State {
-    /// A bit mask of [`STATEMENTS`] and [`TEMPORARY_FILES`], for what may be logged. While it is 0, a statement checks
-    /// nothing else.
+    /// A bit mask of [`LOG_STATEMENTS_BIT`] and [`LOG_TEMP_FILES_BIT`] that says what the settings may log. While it is
+    /// 0, statements skip all other logging checks.
     enabled: AtomicU8,
-    /// Whether `log_transaction_sample_rate` selected the transaction, and the timestamp of the message at which that
-    /// was decided.
+    /// Whether `log_transaction_sample_rate` selected the current transaction for logging. `sample_decided_us` is the
+    /// timestamp of the message at which that was decided.
     is_sampled: AtomicBool,
     sampled_us: AtomicI64,
-    /// When the last logged duration ended. An Execute that directly follows its Bind has no arrival time of its own.
+    /// When the last logged duration ended. The duration of an Execute that directly follows its Bind is measured from
+    /// here, because that Execute has no arrival time of its own.
     last_duration_end_us: AtomicI64,
 }
 
@@ -159,8 +160,8 @@ impl Session {
         self.log_context.in_phase(Some(phase), || self.log_duration(false, with_text));
     }
 
-    /// Logs a statement's duration. `statement_report` appends the statement to a prefix, and is used unless the
-    /// statement `is_logged` already.
+    /// Logs a statement's duration. If the statement `is_logged` already, only the duration is written. Otherwise
+    /// `with_text` builds a report that appends the statement's text to the given prefix.
     #[cold]
     fn log_duration(&self, is_logged: bool, with_text: impl FnOnce(&str) -> PgError) {
         if !self.may_log_statements() {

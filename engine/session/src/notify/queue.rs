@@ -30,7 +30,8 @@ pub(super) struct Notification {
     pub commit: Lsn,
 }
 
-/// The channels that have listeners. Listeners are identified by their process IDs.
+/// The queue of committed notifications, organised by channel. It has only the channels that have listeners, which are
+/// identified by their process IDs.
 #[derive(Default)]
 pub(super) struct Queue {
     channels: FxHashMap<ChannelKey, Channel>,
@@ -39,7 +40,8 @@ pub(super) struct Queue {
     end: QueuePosition,
     /// The memory used by all entries.
     bytes: usize,
-    /// Whether [`PLACEHOLDER_LISTENER`] listens on every channel that is notified.
+    /// Whether all notifications are retained for listeners that are moving here from another instance.
+    /// [`PLACEHOLDER_LISTENER`] then listens on every channel that is notified.
     is_retaining: bool,
 }
 

@@ -18,13 +18,14 @@ const MAX_MESSAGE_BYTES: usize = 1 << 30;
 /// How a plugin's output for a transaction is sent.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Framing {
-    /// With begin and commit messages, unless the transaction produces no output.
+    /// The changes are sent between begin and commit messages, but nothing is sent for a transaction that produces no
+    /// output.
     UnlessEmpty,
-    /// Always with begin and commit messages.
+    /// Every transaction is sent with begin and commit messages, even if it is empty.
     Always,
-    /// Without begin and commit messages.
+    /// The changes are sent without begin and commit messages.
     Never,
-    /// As a single message that contains the begin, the changes and the commit.
+    /// Each transaction is sent as a single message that contains the begin, the changes and the commit.
     OneMessage,
 }
 

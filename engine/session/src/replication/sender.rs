@@ -15,8 +15,8 @@ use redoubt_txn::{AcquiredSlot, LoggedCommit};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often a busy sender reads its client's replies, and how often an idle one reports progress past commits that
-/// changed no published row.
+/// How often a busy WAL sender reads its client's replies. At the same interval, an idle sender tells the client how
+/// far the log has advanced without a change to any published row.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A sender's row in `pg_stat_replication`.

@@ -17,7 +17,7 @@ pub(super) struct MovedLogin {
     /// The OIDs of the database, the login user and the current user. The names may have been reassigned to other
     /// objects since the login.
     identity: [Oid; 3],
-    /// Release 0.5.0 sends neither this field nor the next.
+    /// The OID of the session user. Release 0.5.0 sends neither this nor `login_superuser`.
     session_user_oid: Option<Oid>,
     login_superuser: Option<bool>,
 }
@@ -87,7 +87,7 @@ impl MovedLogin {
         }
     }
 
-    /// Checks that the names still refer to the same database and the same roles.
+    /// Checks that the moved session's database and role names still refer to the same objects as at its login.
     pub(super) fn check_same(&self, facts: &SessionInfo) -> PgResult<()> {
         if self.identity != [facts.database, facts.login_oid, facts.user_oid()]
             || self.session_user_oid.is_some_and(|oid| oid != facts.session_user_oid())

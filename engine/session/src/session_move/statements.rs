@@ -31,7 +31,8 @@ pub(super) struct MovedStatement {
     generic_plans: u64,
     #[serde(default)]
     custom_plans: u64,
-    /// The context in which the statement's constants were parsed, if parsing them again could give different values.
+    /// The time and settings under which the statement's literals were parsed, if parsing them again could give
+    /// different values, as with `'now'::timestamp`.
     constants: Option<ConstantContext>,
 }
 
@@ -145,8 +146,9 @@ impl Session {
         Ok(moved)
     }
 
-    /// Drops the constant context of statements that DDL has invalidated, because they would parse their constants
-    /// again on this instance too.
+    /// For each prepared statement that DDL has invalidated, discards the saved time and settings under which its
+    /// literals were parsed. Such a statement would parse its literals again on its next use even if the session had
+    /// not moved.
     fn discard_outdated_constants(&self, moved: &mut [MovedStatement]) -> PgResult<()> {
         self.tx().start_transaction("read committed")?;
         let (scope, all) = (StatementScope::current(self.tx())?, self.prepared.borrow());

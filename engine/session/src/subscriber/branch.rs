@@ -36,8 +36,8 @@ pub(super) fn publisher_lsn(remote: &mut RemoteConnection) -> PgResult<u64> {
     rows.first().and_then(|[_, _, lsn, _]| parse_lsn(lsn)).ok_or_else(protocol_violation)
 }
 
-/// Suspends a subscription that is ahead of its publisher. PostgreSQL would skip all commits up to the subscription's
-/// position.
+/// Suspends a subscription whose position is beyond the end of its publisher's log. Otherwise a PostgreSQL publisher
+/// would silently skip all new commits up to that position.
 pub(super) fn check_publisher(session: &Session, row: &PgSubscription, publisher_lsn: u64) -> PgResult<()> {
     let applied_lsn = session.txns().origin_progress(row.oid)?;
     if applied_lsn <= publisher_lsn {

@@ -194,14 +194,14 @@ struct Stream<'a> {
     session: &'a mut Session,
     remote: RemoteConnection,
     definition: Definition,
-    /// The state of the catalogs when the definition was last compared with them.
+    /// The state of the catalogs when the worker last checked that the subscription's definition is unchanged.
     catalogs: Option<CatalogState>,
     tables: Tables,
     /// The commit LSN of the publisher transaction that is being applied, if any.
     final_lsn: Option<u64>,
     /// The end LSN of the last publisher transaction that has been applied but not committed locally.
     uncommitted_lsn: Option<u64>,
-    /// All changes before this publisher LSN are durable locally.
+    /// The publisher LSN before which all changes are durable locally.
     applied_lsn: u64,
     reported: (u64, Instant),
     transactions: u64,

@@ -1,4 +1,4 @@
-//! Function calls (func_application and what may follow it).
+//! Parsing of function calls: gram.y's func_application and the clauses that may follow it.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -33,7 +33,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// A function's possibly qualified name (func_name).
+    /// Parses a function's possibly qualified name (gram.y's func_name).
     pub(crate) fn function_name(&mut self) -> PgResult<ObjectName> {
         let first = if *self.peek_nth(1) == Token::Period {
             self.col_id()?
@@ -83,7 +83,7 @@ impl Cursor<'_> {
         Ok(call)
     }
 
-    /// `value`, `name => value` or `name := value`.
+    /// Parses a call argument: `value`, `name => value` or `name := value`.
     pub(super) fn argument(&mut self) -> PgResult<FuncArg> {
         let named = matches!(self.peek(), Token::Word(_))
             && matches!(self.peek_nth(1), Token::RArrow | Token::Assignment);

@@ -11,7 +11,7 @@ use sqlparser::tokenizer::Token;
 pub(crate) enum ExprMode {
     /// Any expression (gram.y's a_expr).
     Full,
-    /// b_expr: no AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL, COLLATE, AT TIME ZONE.
+    /// An expression without AND, OR, NOT, IN, LIKE, BETWEEN, IS NULL, COLLATE or AT TIME ZONE (gram.y's b_expr).
     Restricted,
 }
 
@@ -31,7 +31,7 @@ impl Cursor<'_> {
         self.comma_list(Self::expr)
     }
 
-    /// An expression whose operators bind at least as tightly as `level`.
+    /// Parses an expression whose operators bind at least as tightly as `level`.
     pub(crate) fn expr_with_precedence(&mut self, level: Precedence, mode: ExprMode) -> PgResult<Expr> {
         self.nested(|c| {
             let before = std::mem::take(&mut c.height);
@@ -43,8 +43,8 @@ impl Cursor<'_> {
         })
     }
 
-    /// Continues an expression whose first operand has been parsed. `self.height` is the height of that operand on
-    /// entry, and of the whole expression on return.
+    /// Parses the rest of an expression whose first operand has been parsed. `self.expr_height` is the height of that
+    /// operand on entry, and of the whole expression on return.
     pub(crate) fn continue_infix(
         &mut self,
         mut left: Expr,

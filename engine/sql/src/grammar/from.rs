@@ -1,4 +1,4 @@
-//! FROM: relations, functions, subqueries, joins (table_ref).
+//! Parsing of FROM items: relations, functions, subqueries and joins (gram.y's table_ref).
 
 use crate::cursor::{Cursor, MAX_QUERY_CHAIN, stack_depth_error};
 use crate::tree::*;
@@ -55,7 +55,7 @@ impl Cursor<'_> {
         Err(stack_depth_error())
     }
 
-    /// `[INNER | LEFT [OUTER] | ...] JOIN`.
+    /// Parses the join type: `[INNER | LEFT [OUTER] | ...] JOIN`.
     fn join_kind(&mut self) -> PgResult<JoinKind> {
         let kind = match self.expect_one(&["join", "inner", "left", "right", "full"])? {
             "join" => return Ok(JoinKind::Inner),
@@ -153,7 +153,7 @@ impl Cursor<'_> {
         Ok(TableRef::Join(join))
     }
 
-    /// A query or a join in parentheses.
+    /// Parses a query or a join in parentheses.
     fn parenthesized_from_item(&mut self) -> PgResult<FromParenContents> {
         self.nested(|c| {
             c.expect_lparen()?;
@@ -187,7 +187,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// `[ONLY] name [*]`.
+    /// Parses a relation reference: `[ONLY] name [*]`.
     pub(crate) fn relation_expr(&mut self) -> PgResult<RelationName> {
         if self.eat("only") {
             let parenthesised = self.eat_token(&Token::LParen);
@@ -202,7 +202,7 @@ impl Cursor<'_> {
         Ok(RelationName { name, inherit: true, alias: None })
     }
 
-    /// `[AS] name [(columns)]`.
+    /// Parses `[AS] name [(columns)]`, if an alias is next.
     fn optional_alias(&mut self) -> PgResult<Option<Alias>> {
         if self.at_json_format() || !self.eat("as") && !self.at_col_id() {
             return Ok(None);
@@ -257,7 +257,7 @@ impl Cursor<'_> {
         Ok(TableRef::Function(Box::new(function)))
     }
 
-    /// A call that may have no OVER, FILTER or WITHIN GROUP (func_expr_windowless).
+    /// Parses a function call that cannot have OVER, FILTER or WITHIN GROUP (gram.y's func_expr_windowless).
     pub(crate) fn windowless_call(&mut self) -> PgResult<Expr> {
         if let Some(value) = self.sql_value()? {
             return Ok(value);
@@ -314,7 +314,7 @@ impl Cursor<'_> {
         Ok(TableRef::Function(Box::new(function)))
     }
 
-    /// An alias with column names or with a column definition list.
+    /// Parses the alias of a function in FROM, with its column names or column definition list.
     fn function_alias(&mut self, function: &mut TableFunction) -> PgResult<()> {
         let with_as = self.eat("as");
         if with_as && *self.peek() == Token::LParen {

@@ -1,4 +1,4 @@
-//! INSERT and ON CONFLICT.
+//! Parsing of INSERT and ON CONFLICT.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -63,7 +63,7 @@ impl Cursor<'_> {
         Ok(AssignTarget { column, path })
     }
 
-    /// RETURNING, if present.
+    /// Parses a RETURNING clause, if present.
     pub(super) fn returning(&mut self) -> PgResult<Returning> {
         if !self.eat("returning") {
             return Ok(Returning::default());
@@ -113,7 +113,7 @@ impl Cursor<'_> {
         Ok(OnConflict { target, update, pos })
     }
 
-    /// A column or expression of an index, with its collation, operator class and order.
+    /// Parses a column or expression of an index, with its collation, operator class and sort order.
     pub(crate) fn index_element(&mut self) -> PgResult<IndexElement> {
         let pos = self.pos();
         let expr = match self.peek() {

@@ -229,7 +229,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// Parses the WRAPPER and QUOTES clauses. Either one gives a JSON_TABLE column JSON_QUERY semantics.
+    /// Parses the WRAPPER and QUOTES clauses. A JSON_TABLE column with either clause behaves like JSON_QUERY.
     fn wrapper_and_quotes(&mut self, search: &mut JsonPathQuery) -> PgResult<()> {
         if self.eat("with") {
             search.wrapper = Some(self.eat("unconditional") || !self.eat("conditional"));

@@ -1,4 +1,4 @@
-//! Literals, plain and with a type in front (AexprConst).
+//! Parsing of literals, with or without a preceding type name (gram.y's AexprConst).
 
 use super::types::interval_precision;
 use crate::cursor::Cursor;
@@ -8,7 +8,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// A number, string or bit string, if one is next.
+    /// Parses a number, string or bit string, if one is next.
     pub(super) fn literal(&mut self) -> PgResult<Option<Expr>> {
         let pos = self.pos();
         let value = match self.peek() {

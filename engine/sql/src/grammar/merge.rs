@@ -1,4 +1,4 @@
-//! MERGE.
+//! Parsing of MERGE.
 
 use crate::cursor::Cursor;
 use crate::tree::*;

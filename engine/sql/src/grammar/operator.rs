@@ -15,9 +15,9 @@ pub(crate) enum Precedence {
     Not,
     Is,
     Comparison,
-    /// BETWEEN, IN, LIKE, ILIKE, SIMILAR.
+    /// The precedence of BETWEEN, IN, LIKE, ILIKE and SIMILAR TO.
     Between,
-    /// All operators without a level of their own.
+    /// The precedence of all operators that have no dedicated level.
     Operator,
     Additive,
     Multiplicative,
@@ -26,7 +26,7 @@ pub(crate) enum Precedence {
     Collate,
     UnaryMinus,
     Typecast,
-    /// Tighter than any operator.
+    /// The precedence of operands, which bind tighter than any operator.
     Primary,
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn infix_precedence(c: &Cursor<'_>, mode: ExprMode) -> Option<Precede
 }
 
 impl Cursor<'_> {
-    /// An operator symbol that is next, if any (all_Op).
+    /// Returns the next token's symbol if it is an operator (gram.y's all_Op).
     fn operator_symbol(&self) -> Option<&str> {
         Some(match self.peek() {
             Token::Eq => "=",
@@ -110,7 +110,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// `op` or `OPERATOR(schema.op)` (qual_all_Op).
+    /// Parses `op` or `OPERATOR(schema.op)` (gram.y's qual_all_Op).
     pub(crate) fn operator_name(&mut self) -> PgResult<OpName> {
         if self.eat("operator") {
             self.expect_lparen()?;
@@ -121,7 +121,7 @@ impl Cursor<'_> {
         self.unqualified_operator()
     }
 
-    /// `schema.op` (any_operator).
+    /// Parses a possibly qualified operator such as `schema.op` (gram.y's any_operator).
     pub(crate) fn any_operator(&mut self) -> PgResult<OpName> {
         let mut schema = Vec::new();
         while matches!(self.peek(), Token::Word(_)) {

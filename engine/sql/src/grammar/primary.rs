@@ -1,4 +1,4 @@
-//! Operands: names, literals, calls, parentheses (c_expr).
+//! Parsing of operands: names, literals, calls and parenthesized expressions (gram.y's c_expr).
 
 use super::expr::{ExprMode, ParenContents};
 use super::operator::Precedence;
@@ -56,7 +56,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A parenthesised query, expression or list of expressions.
+    /// Parses a parenthesized query, expression or list of expressions.
     pub(crate) fn parenthesized(&mut self) -> PgResult<ParenContents> {
         self.parenthesized_with(true)
     }
@@ -151,7 +151,7 @@ impl Cursor<'_> {
         Ok(Expr::Call(Box::new(FuncCall::system("overlaps", args, pos))))
     }
 
-    /// ROW (...).
+    /// Parses a `ROW(...)` constructor.
     fn explicit_row(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect("row")?;
@@ -164,7 +164,7 @@ impl Cursor<'_> {
         Ok(Expr::Row { fields, explicit: true, pos })
     }
 
-    /// An operand that starts with a word.
+    /// Parses an operand that starts with an identifier or keyword.
     fn word_primary(&mut self, mode: ExprMode) -> PgResult<Expr> {
         let Token::Word(Word { value, quote_style, .. }) = self.peek() else { return self.unexpected() };
         let category = match quote_style {
@@ -240,7 +240,7 @@ impl Cursor<'_> {
         self.column_ref(name)
     }
 
-    /// A name: a column, a function call, or a type in front of a string.
+    /// Parses an operand that starts with a name: a column reference, a function call or a typed literal.
     fn name_primary(&mut self) -> PgResult<Expr> {
         if self.at("nulls") && matches!(self.word_nth(1), Some("first" | "last")) {
             return self.unexpected();
@@ -275,7 +275,7 @@ impl Cursor<'_> {
         self.call(name)
     }
 
-    /// A column reference, whose leading name has been read.
+    /// Parses the rest of a column reference, after its first name.
     fn column_ref(&mut self, name: Ident) -> PgResult<Expr> {
         let pos = name.pos;
         let mut parts = vec![name];
@@ -304,7 +304,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// `.name`, `.*`, `[i]`, `[i:j]`, any number of them.
+    /// Parses any number of field selections and subscripts: `.name`, `.*`, `[i]` and `[i:j]`.
     pub(crate) fn indirection(&mut self) -> PgResult<Vec<Indirection>> {
         let mut path = Vec::new();
         loop {
@@ -387,7 +387,7 @@ impl Cursor<'_> {
         self.array_elements(pos)
     }
 
-    /// `[a, b]`, `[[a], [b]]`, `[]`.
+    /// Parses the bracketed elements of an array constructor, such as `[a, b]`, `[[a], [b]]` or `[]`.
     fn array_elements(&mut self, pos: usize) -> PgResult<Expr> {
         self.expect_token(&Token::LBracket)?;
         let elements = match self.peek() {

@@ -57,7 +57,7 @@ impl Cursor<'_> {
         self.query_rest(operand, with, pos)
     }
 
-    /// The rest of a query whose first operand has been read.
+    /// Parses the rest of a query, after its first operand.
     pub(super) fn query_rest(&mut self, operand: Query, with: Option<With>, pos: usize) -> PgResult<Query> {
         let mut query = self.set_operations(operand, 1)?;
         self.query_options(&mut query)?;
@@ -98,7 +98,7 @@ impl Cursor<'_> {
         Err(stack_depth_error())
     }
 
-    /// One operand of a set operation: SELECT, VALUES, TABLE, or a query in parentheses.
+    /// Parses one operand of a set operation: SELECT, VALUES, TABLE, or a query in parentheses.
     fn set_operand(&mut self) -> PgResult<Query> {
         let pos = self.pos();
         match self.word() {
@@ -191,7 +191,7 @@ impl Cursor<'_> {
         Ok(select)
     }
 
-    /// The output columns of SELECT and RETURNING.
+    /// Parses the output columns of SELECT or RETURNING.
     pub(crate) fn target_list(&mut self) -> PgResult<Vec<Target>> {
         self.comma_list(|c| {
             let pos = c.pos();
@@ -205,7 +205,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// SELECT INTO's table.
+    /// Parses the target table of SELECT INTO.
     fn select_into_table(&mut self) -> PgResult<IntoClause> {
         let mut persistence = Persistence::Permanent;
         if self.at_any(&["local", "global"]) && matches!(self.word_nth(1), Some("temp" | "temporary")) {
@@ -327,7 +327,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// NULLS FIRST or NULLS LAST.
+    /// Parses NULLS FIRST (true) or NULLS LAST (false), if present.
     pub(crate) fn nulls_order(&mut self) -> PgResult<Option<bool>> {
         if !(self.at("nulls") && matches!(self.word_nth(1), Some("first" | "last"))) {
             return Ok(None);

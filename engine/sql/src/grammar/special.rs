@@ -6,7 +6,7 @@ use crate::tree::*;
 use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
-/// Functions called without parentheses, some with an optional precision.
+/// The keywords of functions that are called without parentheses, each with a flag for whether it accepts a precision.
 const SQL_VALUES: &[(&str, SqlValue, bool)] = &[
     ("current_date", SqlValue::CurrentDate, false),
     ("current_time", SqlValue::CurrentTime, true),
@@ -40,7 +40,7 @@ impl Cursor<'_> {
         self.at("system_user") && redoubt_version::Behavior::SystemUser.is_on()
     }
 
-    /// COLLATION FOR (x).
+    /// Parses `COLLATION FOR (x)`.
     pub(super) fn collation_for(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.expect_seq(&["collation", "for"])?;
@@ -125,7 +125,7 @@ impl Cursor<'_> {
         Ok(system_call("extract", vec![field, source], pos))
     }
 
-    /// NFC, NFD, NFKC or NFKD, as a string.
+    /// Parses a Unicode normal form (NFC, NFD, NFKC or NFKD) into a string literal.
     pub(super) fn normal_form(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         let form = self.expect_one(&["nfc", "nfd", "nfkc", "nfkd"])?;
@@ -236,7 +236,7 @@ impl Cursor<'_> {
         Ok(system_call(name, args, pos))
     }
 
-    /// The rest of a plain argument list, up to the closing parenthesis.
+    /// Parses the rest of an ordinary argument list, up to the closing parenthesis.
     fn plain_call_rest(&mut self, name: &str, first: FuncArg, pos: usize) -> PgResult<Expr> {
         let mut args = vec![first];
         while self.eat_token(&Token::Comma) {

@@ -1,4 +1,4 @@
-//! Type names (Typename).
+//! Parsing of type names (gram.y's Typename).
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -18,7 +18,7 @@ mod field {
 }
 
 impl TypeName {
-    /// A type named in the text, without array bounds.
+    /// Builds a type name with the given modifiers and no array bounds.
     pub fn plain(name: ObjectName, typmods: Vec<Expr>) -> TypeName {
         let pos = name.pos();
         TypeName {
@@ -78,7 +78,7 @@ impl Cursor<'_> {
         Ok(type_name)
     }
 
-    /// A function's parameter or result type: also `table.column%TYPE`.
+    /// Parses a function's parameter or result type, which may be written as `table.column%TYPE`.
     pub(crate) fn function_type(&mut self) -> PgResult<TypeName> {
         let setof = self.at("setof");
         let mut n = usize::from(setof);

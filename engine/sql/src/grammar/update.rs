@@ -1,4 +1,4 @@
-//! UPDATE and DELETE.
+//! Parsing of UPDATE and DELETE.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
@@ -37,7 +37,7 @@ impl Cursor<'_> {
         Ok(relation)
     }
 
-    /// `a = x` or `(a, b) = (x, y)`.
+    /// Parses one assignment of a SET clause: `a = x` or `(a, b) = (x, y)`.
     pub(super) fn assignment(&mut self) -> PgResult<Assignment> {
         if self.eat_token(&Token::LParen) {
             let targets = self.comma_list(Self::assign_target)?;

@@ -8,7 +8,7 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// OVER name or OVER (...).
+    /// Parses `OVER name` or `OVER (...)`.
     pub(super) fn over(&mut self) -> PgResult<WindowSpec> {
         self.expect("over")?;
         if *self.peek() == Token::LParen {

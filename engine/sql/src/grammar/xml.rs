@@ -72,7 +72,7 @@ impl Cursor<'_> {
         Ok(system_call("xmlserialize", args, pos))
     }
 
-    /// `path PASSING document`.
+    /// Parses `path PASSING document`.
     pub(super) fn xml_passing(&mut self) -> PgResult<Vec<Expr>> {
         let path = self.primary(ExprMode::Full)?;
         self.expect("passing")?;
@@ -84,7 +84,7 @@ impl Cursor<'_> {
     }
 
     /// Parses XMLTABLE. The call's arguments are the row path, the document, the namespaces (as an `xmlforest` call)
-    /// and the `xml_column` values of each column.
+    /// and the values that `parse_xml_column` returns for each column.
     pub(super) fn xml_table(&mut self) -> PgResult<Expr> {
         let pos = self.pos();
         self.advance();

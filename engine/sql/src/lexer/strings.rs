@@ -5,7 +5,7 @@ use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
 impl Lexer<'_> {
-    /// `'...'`, with `prefix` bytes of letters before the quote.
+    /// Lexes a `'...'` string. `prefix` is the number of letters before the opening quote.
     pub(super) fn standard_string(
         &mut self,
         start: usize,
@@ -74,7 +74,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// `E'...'`, or a plain string that is read as one.
+    /// Lexes an `E'...'` string, or a plain string in which backslashes are treated as escapes.
     pub(super) fn escape_string(&mut self, start: usize) -> PgResult<()> {
         let mut value: Vec<u8> = Vec::new();
         let mut surrogate: Option<u32> = None;
@@ -116,7 +116,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// One backslash escape.
+    /// Reads one backslash escape, and appends the bytes that it represents to `value`.
     fn escape(&mut self, start: usize, value: &mut Vec<u8>, surrogate: &mut Option<u32>) -> PgResult<()> {
         let at = self.pos;
         let Some(&b) = self.bytes.get(at + 1) else {
@@ -168,7 +168,7 @@ impl Lexer<'_> {
         &self.text[start..self.pos]
     }
 
-    /// `U&'...'` and `U&"..."`, with the UESCAPE clause that may follow.
+    /// Lexes `U&'...'` or `U&"..."`, with the UESCAPE clause that may follow.
     pub(super) fn unicode_token(&mut self, start: usize) -> PgResult<()> {
         self.pos += 2;
         let body_start = self.pos + 1;
@@ -193,7 +193,7 @@ impl Lexer<'_> {
         Ok(())
     }
 
-    /// `UESCAPE 'c'`, if it is next; the default is a backslash.
+    /// Reads `UESCAPE 'c'` if it is next, and returns the escape character. The default is a backslash.
     fn uescape(&mut self) -> PgResult<char> {
         let back = self.pos;
         if !self.skip_whitespace()?
@@ -246,7 +246,7 @@ fn combine_surrogates(point: u32, surrogate: &mut Option<u32>, at: usize) -> PgR
     }
 }
 
-/// Replaces `\XXXX` and `\+XXXXXX`; `at` is where the text starts, for error positions.
+/// Decodes the `\XXXX` and `\+XXXXXX` escapes in `raw`. `at` is its byte offset in the query, for error positions.
 fn decode_unicode(raw: &str, escape: char, at: usize) -> PgResult<String> {
     let mut value = String::with_capacity(raw.len());
     let mut surrogate = None;

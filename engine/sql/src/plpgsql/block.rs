@@ -1,4 +1,4 @@
-//! Blocks: options, labels, declarations, handlers.
+//! Parsing of PL/pgSQL blocks: options, labels, declarations and exception handlers.
 
 use super::fragment::Terminator;
 use super::tree::*;
@@ -9,7 +9,7 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// `#option`, at the beginning of a body.
+    /// Parses the `#option` lines at the beginning of a function body.
     pub(super) fn body_options(&mut self) -> PgResult<Vec<BodyOption>> {
         let mut options = Vec::new();
         while matches!(self.peek(), Token::CustomBinaryOperator(op) if op == "#") {
@@ -35,13 +35,13 @@ impl Cursor<'_> {
         Ok(options)
     }
 
-    /// The outermost block.
+    /// Parses the outermost block of a function body.
     pub(super) fn body_block(&mut self) -> PgResult<Block> {
         let label = self.block_label()?;
         self.block(label)
     }
 
-    /// `<<label>>`, if one is next.
+    /// Parses `<<label>>`, if one is next.
     pub(super) fn block_label(&mut self) -> PgResult<Option<Ident>> {
         if !self.eat_operator("<<") {
             return Ok(None);
@@ -165,7 +165,7 @@ impl Cursor<'_> {
         Ok(Declaration { name, line, kind: DeclarationKind::Cursor { scroll, parameters, query } })
     }
 
-    /// SCROLL, NO SCROLL.
+    /// Parses SCROLL (true) or NO SCROLL (false), if present.
     pub(super) fn scroll_option(&mut self) -> PgResult<Option<bool>> {
         if self.eat("no") {
             self.expect("scroll")?;
@@ -225,7 +225,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// A condition's name, or SQLSTATE and a code.
+    /// Parses an error condition: a condition name, or SQLSTATE followed by a code.
     pub(super) fn condition(&mut self) -> PgResult<Condition> {
         if !self.eat("sqlstate") {
             return self.any_word().map(Condition::Name);

@@ -1,4 +1,4 @@
-//! OPEN, FETCH and MOVE.
+//! Parsing of PL/pgSQL's OPEN, FETCH and MOVE.
 
 use super::fragment::Terminator;
 use super::tree::*;
@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// `(arguments)` of a cursor.
+    /// Parses a cursor's parenthesized arguments, if present.
     pub(super) fn cursor_arguments(&mut self) -> PgResult<Option<Vec<Argument>>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(None);

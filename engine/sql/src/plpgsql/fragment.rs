@@ -40,12 +40,12 @@ pub fn distinct_names(text: &str) -> Vec<String> {
     found
 }
 
-/// A token that terminates a fragment.
+/// A token that ends a piece of SQL embedded in a PL/pgSQL body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Terminator {
     Semicolon,
     Comma,
-    /// `..`
+    /// The `..` between the bounds of an integer FOR loop.
     DotDot,
     Word(&'static str),
     Rparen,

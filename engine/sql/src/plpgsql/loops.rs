@@ -1,4 +1,4 @@
-//! Loops.
+//! Parsing of PL/pgSQL loops.
 
 use super::fragment::Terminator;
 use super::tree::*;
@@ -39,7 +39,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// LOOP ... END LOOP [label].
+    /// Parses `LOOP ... END LOOP [label]`.
     fn loop_body(&mut self, label: Option<&Ident>) -> PgResult<Vec<Statement>> {
         self.expect("loop")?;
         let body = self.statements()?;
@@ -81,7 +81,8 @@ impl Cursor<'_> {
         Ok(LoopSource::Integers { reverse, from: first, to, by })
     }
 
-    /// Parses `cursor LOOP` or `cursor(arguments) LOOP`, if next. No query has this form.
+    /// Parses the `cursor` or `cursor(arguments)` of a FOR loop over a cursor, if that form followed by LOOP is next.
+    /// It cannot be mistaken for a query.
     fn for_loop_cursor(&mut self) -> PgResult<Option<LoopSource>> {
         let mut next = 1;
         if !matches!(self.peek(), Token::Word(_)) || self.at_any(&["select", "values", "with", "table"]) {

@@ -1,4 +1,4 @@
-//! RAISE.
+//! Parsing of PL/pgSQL's RAISE.
 
 use super::fragment::Terminator;
 use super::tree::*;

@@ -11,7 +11,7 @@ use sqlparser::tokenizer::Token;
 const STATEMENT_LIST_TERMINATORS: [&str; 6] = ["end", "else", "elsif", "elseif", "when", "exception"];
 
 impl Cursor<'_> {
-    /// Statements up to a word that cannot begin one.
+    /// Parses statements up to a keyword that ends the list, such as END or ELSE.
     pub(super) fn statements(&mut self) -> PgResult<Vec<Statement>> {
         let mut statements = Vec::new();
         while !self.at_any(&STATEMENT_LIST_TERMINATORS) || self.at_assignment() {
@@ -88,7 +88,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// `target := value` or `target = value`.
+    /// Parses an assignment: `target := value` or `target = value`.
     fn variable_assignment(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         let mut path = Vec::new();
@@ -259,7 +259,8 @@ impl Cursor<'_> {
         self.comma_list(Self::variable)
     }
 
-    /// Parses any other statement as SQL. INTO is PL/pgSQL's clause, unless it belongs to INSERT or MERGE.
+    /// Parses a plain SQL statement in a PL/pgSQL body. INTO is taken as PL/pgSQL's INTO clause, unless it belongs to
+    /// INSERT or MERGE.
     fn sql_statement(&mut self) -> PgResult<StatementKind> {
         let start = self.pos();
         if !matches!(self.peek(), Token::Word(_) | Token::LParen) {

@@ -4,7 +4,7 @@
 use crate::tree::{Ident, TypeName};
 use redoubt_error::PgError;
 
-/// A whole body.
+/// A parsed PL/pgSQL function body.
 #[derive(Clone, Debug)]
 pub struct Body {
     pub options: Vec<BodyOption>,
@@ -13,14 +13,14 @@ pub struct Body {
     pub notices: Vec<PgError>,
 }
 
-/// `#option` lines.
+/// A compiler option, given on a `#` line at the start of a PL/pgSQL body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyOption {
-    /// `#variable_conflict use_column` and so on.
+    /// The `#variable_conflict` option, such as `#variable_conflict use_column`.
     VariableConflict(VariableConflict),
-    /// `#print_strict_params on`.
+    /// The `#print_strict_params` option, on or off.
     PrintStrictParams(bool),
-    /// `#option dump`, which is for developers.
+    /// The `#option dump` debugging option.
     Dump,
 }
 
@@ -40,7 +40,7 @@ pub struct Fragment {
     pub pos: usize,
 }
 
-/// `[<<label>>] [DECLARE ...] BEGIN ... [EXCEPTION ...] END`.
+/// A PL/pgSQL block: `[<<label>>] [DECLARE ...] BEGIN ... [EXCEPTION ...] END`.
 #[derive(Clone, Debug)]
 pub struct Block {
     pub label: Option<Ident>,
@@ -51,7 +51,7 @@ pub struct Block {
     pub handlers: Option<Vec<Handler>>,
 }
 
-/// WHEN ... THEN of an EXCEPTION clause.
+/// An exception handler: one `WHEN ... THEN ...` of an EXCEPTION clause.
 #[derive(Clone, Debug)]
 pub struct Handler {
     pub conditions: Vec<Condition>,
@@ -62,7 +62,7 @@ pub struct Handler {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     Name(Ident),
-    /// SQLSTATE 'xxxxx'.
+    /// A condition given by its code: `SQLSTATE 'xxxxx'`.
     Code(String),
 }
 
@@ -84,9 +84,9 @@ pub enum DeclarationKind {
         not_null: Option<usize>,
         default: Option<Fragment>,
     },
-    /// `name ALIAS FOR other`.
+    /// An alias declaration: `name ALIAS FOR other`.
     Alias(VariableRef),
-    /// `name [NO SCROLL] CURSOR [(parameters)] FOR query`.
+    /// A cursor declaration: `name [NO SCROLL] CURSOR [(parameters)] FOR query`.
     Cursor { scroll: Option<bool>, parameters: Vec<(Ident, DeclaredType)>, query: Fragment },
 }
 
@@ -94,9 +94,9 @@ pub enum DeclarationKind {
 #[derive(Clone, Debug)]
 pub enum DeclaredType {
     Named(TypeName),
-    /// `table%ROWTYPE`.
+    /// A table's row type: `table%ROWTYPE`.
     RowType(crate::tree::ObjectName),
-    /// `variable%TYPE`, `table.column%TYPE`.
+    /// The type of a variable or column: `variable%TYPE` or `table.column%TYPE`.
     TypeOf(crate::tree::ObjectName),
     /// A `%ROWTYPE` or `%TYPE` followed by `[]` or ARRAY.
     ArrayOf(Box<DeclaredType>),
@@ -140,7 +140,7 @@ pub enum TargetStep {
     },
 }
 
-/// INTO.
+/// The INTO clause of a PL/pgSQL statement, with the variables that receive the result.
 #[derive(Clone, Debug)]
 pub struct IntoClause {
     pub strict: bool,
@@ -308,7 +308,7 @@ pub enum Direction {
     Last,
 }
 
-/// RAISE.
+/// A RAISE statement.
 #[derive(Clone, Debug, Default)]
 pub struct Raise {
     /// The severity level. `None` means EXCEPTION.

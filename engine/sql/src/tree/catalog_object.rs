@@ -4,8 +4,8 @@
 
 use super::*;
 
-/// A statement on a rule, event trigger, publication or other object of this module. DROP, RENAME, OWNER TO and COMMENT
-/// use the generic nodes.
+/// A statement on a rule, event trigger, publication, subscription, foreign data object, statistics object, tablespace
+/// or similar object. DROP, RENAME, OWNER TO and COMMENT use the generic nodes instead.
 #[derive(Clone, Debug)]
 pub enum ObjectStatement {
     CreateRule(Box<CreateRule>),
@@ -43,7 +43,7 @@ pub enum ObjectStatement {
         server: ForeignServer,
     },
     AlterServer(ForeignServer),
-    /// CREATE, ALTER or DROP USER MAPPING.
+    /// A CREATE, ALTER or DROP USER MAPPING statement.
     UserMapping(UserMapping),
     CreateForeignTable {
         table: Box<CreateTable>,
@@ -57,18 +57,18 @@ pub enum ObjectStatement {
         options: Vec<DefElem>,
     },
     CreateStatistics(CreateStatistics),
-    /// ALTER TYPE ... SET (...)
+    /// An `ALTER TYPE ... SET (...)` statement.
     AlterBaseType {
         name: ObjectName,
         options: Vec<DefElem>,
     },
-    /// CREATE ACCESS METHOD
+    /// A CREATE ACCESS METHOD statement.
     CreateAccessMethod {
         name: Ident,
         for_tables: bool,
         handler: ObjectName,
     },
-    /// CREATE CONVERSION
+    /// A CREATE CONVERSION statement.
     CreateConversion {
         name: ObjectName,
         default: bool,
@@ -105,7 +105,7 @@ pub enum ObjectStatement {
     CreateTransform {
         name: TransformName,
         or_replace: bool,
-        /// FROM SQL and TO SQL.
+        /// The transform's FROM SQL and TO SQL functions, in that order.
         functions: Box<[Option<ObjectRef>; 2]>,
     },
     DropTransform {
@@ -113,7 +113,7 @@ pub enum ObjectStatement {
         if_exists: bool,
         behavior: DropBehavior,
     },
-    /// ALTER TABLE ALL IN TABLESPACE.
+    /// An ALTER TABLE ALL IN TABLESPACE statement.
     MoveAllInTablespace {
         object: ObjectType,
         from: Ident,
@@ -123,7 +123,7 @@ pub enum ObjectStatement {
     },
 }
 
-/// CREATE RULE.
+/// A CREATE RULE statement.
 #[derive(Clone, Debug)]
 pub struct CreateRule {
     pub or_replace: bool,
@@ -144,7 +144,7 @@ pub enum PublicationObject {
         columns: Vec<Ident>,
         filter: Option<Box<Expr>>,
     },
-    /// `None` is CURRENT_SCHEMA.
+    /// All tables of a schema. `None` means CURRENT_SCHEMA.
     Schema(Option<Ident>),
 }
 
@@ -161,7 +161,7 @@ pub enum SubscriptionAction {
     Drop { if_exists: bool },
 }
 
-/// IMPORT FOREIGN SCHEMA.
+/// An IMPORT FOREIGN SCHEMA statement.
 #[derive(Clone, Debug)]
 pub struct ImportForeignSchema {
     pub schema: Ident,
@@ -189,7 +189,8 @@ pub struct ForeignOption {
     pub value: String,
 }
 
-/// CREATE and ALTER FOREIGN DATA WRAPPER. `Some(None)` is NO HANDLER or NO VALIDATOR.
+/// The clauses of CREATE or ALTER FOREIGN DATA WRAPPER. A handler or validator of `Some(None)` means NO HANDLER or NO
+/// VALIDATOR.
 #[derive(Clone, Debug)]
 pub struct ForeignDataWrapper {
     pub name: Ident,
@@ -210,14 +211,14 @@ pub struct ForeignServer {
 #[derive(Clone, Debug)]
 pub struct UserMapping {
     pub action: ListAction,
-    /// IF EXISTS, or IF NOT EXISTS.
+    /// Whether IF EXISTS or IF NOT EXISTS was specified.
     pub has_existence_clause: bool,
     pub user: RoleSpec,
     pub server: Ident,
     pub options: Vec<ForeignOption>,
 }
 
-/// CREATE STATISTICS.
+/// A CREATE STATISTICS statement.
 #[derive(Clone, Debug)]
 pub struct CreateStatistics {
     pub name: Option<ObjectName>,
@@ -228,7 +229,7 @@ pub struct CreateStatistics {
 }
 
 impl ObjectStatement {
-    /// The command tag.
+    /// Returns the statement's command tag.
     pub fn tag(&self) -> String {
         use ObjectType as O;
         let (verb, object) = match self {

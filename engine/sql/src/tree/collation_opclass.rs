@@ -8,7 +8,7 @@ use super::{DefElem, Ident, ObjectName, ObjectRef, TypeName};
 /// method.
 #[derive(Clone, Debug)]
 pub enum CollationOrOpclassStatement {
-    /// CREATE COLLATION. `FROM other` is represented as an option.
+    /// A CREATE COLLATION statement. `FROM other` is represented as an option.
     CreateCollation {
         name: ObjectName,
         if_not_exists: bool,
@@ -22,7 +22,7 @@ pub enum CollationOrOpclassStatement {
     DropFromFamily(ObjectRef, Vec<FamilyMember>),
 }
 
-/// CREATE OPERATOR CLASS.
+/// A CREATE OPERATOR CLASS statement.
 #[derive(Clone, Debug)]
 pub struct CreateOperatorClass {
     pub class: ObjectRef,
@@ -33,7 +33,7 @@ pub struct CreateOperatorClass {
     pub storage: Option<TypeName>,
 }
 
-/// `OPERATOR n ...` or `FUNCTION n ...`.
+/// An `OPERATOR n ...` or `FUNCTION n ...` item of an operator class or family.
 #[derive(Clone, Debug)]
 pub struct FamilyMember {
     pub is_operator: bool,
@@ -42,12 +42,12 @@ pub struct FamilyMember {
     pub types: Vec<TypeName>,
     /// The operator or function. `None` for DROP.
     pub object: Option<ObjectRef>,
-    /// FOR ORDER BY.
+    /// The operator family named in FOR ORDER BY, for an ordering operator.
     pub sort_family: Option<ObjectName>,
 }
 
 impl CollationOrOpclassStatement {
-    /// The command tag.
+    /// Returns the statement's command tag.
     pub fn tag(&self) -> &'static str {
         match self {
             Self::CreateCollation { .. } => "CREATE COLLATION",

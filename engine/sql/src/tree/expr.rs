@@ -29,7 +29,7 @@ impl Eq for Ident {}
 /// A possibly qualified name: `a`, `a.b`, `a.b.c`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectName {
-    /// Qualifiers first; never empty.
+    /// The parts of the name, qualifiers first. Never empty.
     pub parts: Vec<Ident>,
 }
 
@@ -38,7 +38,7 @@ impl ObjectName {
     pub fn last(&self) -> &Ident {
         self.parts.last().expect("a name has at least one part")
     }
-    /// Byte offset of the start of the construct in the query string.
+    /// The byte offset of the name in the query string.
     pub fn pos(&self) -> usize {
         self.parts[0].pos
     }
@@ -65,7 +65,7 @@ pub struct OpName {
 }
 
 impl OpName {
-    /// An unqualified operator.
+    /// Creates an operator name with no schema.
     pub fn bare(symbol: &str) -> Self {
         OpName { schema: Vec::new(), symbol: symbol.into() }
     }
@@ -76,11 +76,11 @@ impl OpName {
 pub enum Literal {
     /// An integer that fits in int4.
     Integer(i32),
-    /// Any other number; int8 or numeric by its size.
+    /// A number that is not an `int4`. Its value decides whether it is `int8` or `numeric`.
     Number(Arc<str>),
     /// A string of unknown type.
     String(Arc<str>),
-    /// `B'...'` or `X'...'`, with the lower-case letter as its first character.
+    /// A bit string, `B'...'` or `X'...'`. The text starts with `b` or `x` to show which.
     BitString(Arc<str>),
     Boolean(bool),
     Null,
@@ -89,9 +89,9 @@ pub enum Literal {
 /// An expression.
 #[derive(Clone, Debug)]
 pub enum Expr {
-    /// `a`, `a.b`, `a.*`.
+    /// A column reference, such as `a`, `a.b` or `a.*`.
     Column(ColumnRef),
-    /// `$n`.
+    /// A parameter reference, `$n`.
     Param {
         number: u32,
         pos: usize,
@@ -102,14 +102,14 @@ pub enum Expr {
     },
     /// A binary operator, or a prefix operator when `left` is absent.
     Op(Box<Op>),
-    /// `x op ANY (array)` and `x op ALL (array)`.
+    /// An `x op ANY (array)` or `x op ALL (array)` comparison.
     ScalarArrayOp(Box<ScalarArrayOp>),
-    /// Two or more conjuncts, flattened.
+    /// An AND of two or more operands, flattened into one list.
     And {
         args: Vec<Expr>,
         pos: usize,
     },
-    /// Two or more disjuncts, flattened.
+    /// An OR of two or more operands, flattened into one list.
     Or {
         args: Vec<Expr>,
         pos: usize,
@@ -118,7 +118,7 @@ pub enum Expr {
         arg: Box<Expr>,
         pos: usize,
     },
-    /// IS [NOT] DISTINCT FROM.
+    /// An IS [NOT] DISTINCT FROM test.
     Distinct {
         left: Box<Expr>,
         right: Box<Expr>,
@@ -130,7 +130,7 @@ pub enum Expr {
         right: Box<Expr>,
         pos: usize,
     },
-    /// `x [NOT] IN (a, b)`.
+    /// An `x [NOT] IN (a, b)` test against a list of values.
     In {
         arg: Box<Expr>,
         list: Vec<Expr>,
@@ -145,7 +145,7 @@ pub enum Expr {
         negated: bool,
         pos: usize,
     },
-    /// IS [NOT] TRUE, FALSE or UNKNOWN (`value` is `None`).
+    /// An IS [NOT] TRUE, FALSE or UNKNOWN test. `value` is `None` for UNKNOWN.
     BooleanTest {
         arg: Box<Expr>,
         value: Option<bool>,
@@ -156,7 +156,7 @@ pub enum Expr {
     Call(Box<FuncCall>),
     /// An SQL/JSON expression.
     Json(Box<super::JsonExpr>),
-    /// CAST(x AS t), `x::t`, `t 'literal'`.
+    /// A cast, written as `CAST(x AS t)`, `x::t` or `t 'literal'`.
     Cast {
         arg: Box<Expr>,
         type_name: Box<TypeName>,
@@ -177,13 +177,13 @@ pub enum Expr {
         args: Vec<Expr>,
         pos: usize,
     },
-    /// ROW(...) or (a, b).
+    /// A row constructor: `ROW(...)` or `(a, b)`.
     Row {
         fields: Vec<Expr>,
         explicit: bool,
         pos: usize,
     },
-    /// ARRAY[...].
+    /// An `ARRAY[...]` constructor.
     Array {
         elements: Vec<Expr>,
         pos: usize,
@@ -196,22 +196,22 @@ pub enum Expr {
     /// An SQL value function such as CURRENT_DATE.
     SqlValue {
         function: SqlValue,
-        /// Precision in parentheses.
+        /// The precision, if one was given in parentheses.
         precision: Option<i32>,
         pos: usize,
     },
-    /// GROUPING(...).
+    /// A `GROUPING(...)` call.
     Grouping {
         args: Vec<Expr>,
         pos: usize,
     },
-    /// DEFAULT as a value.
+    /// The keyword DEFAULT, used as a value.
     Default {
         pos: usize,
     },
     /// An analyzed expression from the catalogs. The parser never produces this from SQL text.
     Stored(Box<StoredExpr>),
-    /// WHERE CURRENT OF cursor.
+    /// The condition of `WHERE CURRENT OF cursor`.
     CurrentOf {
         cursor: Ident,
         pos: usize,
@@ -222,7 +222,7 @@ pub enum Expr {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnRef {
     pub parts: Vec<Ident>,
-    /// Ends in `.*`, or is a bare `*`.
+    /// Whether the reference ends in `.*` or is a bare `*`.
     pub star: bool,
     pub pos: usize,
 }
@@ -237,7 +237,7 @@ pub struct Op {
     pub pos: usize,
 }
 
-/// `x op ANY|ALL (array)`.
+/// An `x op ANY (array)` or `x op ALL (array)` comparison.
 #[derive(Clone, Debug)]
 pub struct ScalarArrayOp {
     pub name: OpName,
@@ -255,7 +255,7 @@ pub enum LikeKind {
     Similar,
 }
 
-/// A pattern match.
+/// A LIKE, ILIKE or SIMILAR TO expression.
 #[derive(Clone, Debug)]
 pub struct Like {
     pub kind: LikeKind,
@@ -266,7 +266,7 @@ pub struct Like {
     pub pos: usize,
 }
 
-/// `x [NOT] BETWEEN [SYMMETRIC] a AND b`.
+/// An `x [NOT] BETWEEN [SYMMETRIC] a AND b` expression.
 #[derive(Clone, Debug)]
 pub struct Between {
     pub arg: Expr,
@@ -289,13 +289,13 @@ pub struct SubLink {
 #[derive(Clone, Debug)]
 pub enum SubLinkKind {
     Exists,
-    /// `x op ANY (...)`; IN has operator `=` and `is_in`.
+    /// An `x op ANY (subquery)` test. IN is represented with the operator `=` and `is_in` set.
     Any {
         test: Expr,
         op: OpName,
         is_in: bool,
     },
-    /// `x op ALL (...)`.
+    /// An `x op ALL (subquery)` test.
     All {
         test: Expr,
         op: OpName,
@@ -309,13 +309,13 @@ pub enum SubLinkKind {
 pub struct FuncCall {
     pub name: ObjectName,
     pub args: Vec<FuncArg>,
-    /// `f(*)`.
+    /// Whether the argument list is `*`, as in `count(*)`.
     pub star: bool,
     pub distinct: bool,
-    /// VARIADIC before the last argument.
+    /// Whether the last argument is marked VARIADIC.
     pub variadic: bool,
     pub order_by: Vec<SortBy>,
-    /// The ORDER BY came in WITHIN GROUP.
+    /// Whether `order_by` was written in a WITHIN GROUP clause.
     pub within_group: bool,
     pub filter: Option<Expr>,
     pub over: Option<WindowSpec>,
@@ -344,15 +344,15 @@ impl FuncCall {
     }
 }
 
-/// One argument, named or not.
+/// An argument of a function call, either positional or named.
 #[derive(Clone, Debug)]
 pub struct FuncArg {
-    /// `name => value`.
+    /// The parameter name, if the argument was written as `name => value`.
     pub name: Option<Ident>,
     pub value: Expr,
 }
 
-/// CASE.
+/// A CASE expression.
 #[derive(Clone, Debug)]
 pub struct Case {
     pub arg: Option<Expr>,
@@ -361,7 +361,7 @@ pub struct Case {
     pub pos: usize,
 }
 
-/// WHEN ... THEN ...
+/// One `WHEN ... THEN ...` clause of a CASE expression.
 #[derive(Clone, Debug)]
 pub struct CaseWhen {
     pub condition: Expr,
@@ -372,20 +372,20 @@ pub struct CaseWhen {
 /// A field selection or subscript applied to an expression.
 #[derive(Clone, Debug)]
 pub enum Indirection {
-    /// `.name`.
+    /// A field selection: `.name`.
     Field(Ident),
-    /// `.*`.
+    /// A selection of all fields: `.*`.
     Star,
-    /// `[i]`.
+    /// A subscript: `[i]`.
     Index(Expr),
-    /// `[i:j]`.
+    /// A slice: `[i:j]`.
     Slice(Option<Expr>, Option<Expr>),
 }
 
 /// Functions that are called without parentheses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SqlValue {
-    /// `MERGE_ACTION()`, the only one written with parentheses.
+    /// The `MERGE_ACTION()` function, which unlike the other SQL value functions is written with parentheses.
     MergeAction,
     CurrentDate,
     CurrentTime,
@@ -405,13 +405,13 @@ pub enum SqlValue {
 pub struct SortBy {
     pub expr: Expr,
     pub direction: SortDirection,
-    /// NULLS FIRST (true), NULLS LAST (false).
+    /// True for NULLS FIRST, false for NULLS LAST, and `None` if neither was given.
     pub nulls_first: Option<bool>,
     /// Byte offset of the USING operator, if any.
     pub pos: Option<usize>,
 }
 
-/// ASC, DESC or USING.
+/// The direction of a sort key: ASC, DESC or USING an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SortDirection {
     Default,
@@ -423,9 +423,9 @@ pub enum SortDirection {
 /// OVER (...), OVER name, or one definition of the WINDOW clause.
 #[derive(Clone, Debug)]
 pub struct WindowSpec {
-    /// `OVER name`, or the name defined by WINDOW.
+    /// The window's name, from `OVER name` or from its definition in the WINDOW clause.
     pub name: Option<Ident>,
-    /// The window that this one copies from: `(name ...)`.
+    /// The name of the existing window that this definition extends, as in `OVER (name ...)`.
     pub refname: Option<Ident>,
     pub partition_by: Vec<Expr>,
     pub order_by: Vec<SortBy>,
@@ -433,18 +433,18 @@ pub struct WindowSpec {
     pub pos: usize,
 }
 
-/// A frame clause.
+/// The frame clause of a window definition.
 #[derive(Clone, Debug)]
 pub struct Frame {
     pub mode: FrameMode,
     pub start: FrameBound,
-    /// `None` when BETWEEN was not used.
+    /// The frame's end bound, or `None` if the frame was written without BETWEEN.
     pub end: Option<FrameBound>,
     pub exclude: FrameExclude,
     pub pos: usize,
 }
 
-/// ROWS, RANGE or GROUPS.
+/// The mode of a window frame: ROWS, RANGE or GROUPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameMode {
     Rows,
@@ -462,7 +462,7 @@ pub enum FrameBound {
     UnboundedFollowing,
 }
 
-/// EXCLUDE.
+/// The EXCLUDE option of a window frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameExclude {
     NoOthers,
@@ -471,19 +471,19 @@ pub enum FrameExclude {
     Ties,
 }
 
-/// A type as written.
+/// A type name as written in a statement, before it is resolved.
 #[derive(Clone, Debug)]
 pub struct TypeName {
     /// The possibly qualified name. Types with their own grammar appear as `pg_catalog.x`.
     pub name: ObjectName,
-    /// `numeric(10, 2)`: the expressions in parentheses.
+    /// The type modifiers in parentheses, such as 10 and 2 in `numeric(10, 2)`.
     pub typmods: Vec<Expr>,
     /// The modifier of an interval that is restricted to some fields and has no precision. If set, `typmods` is empty.
     pub interval_typmod: Option<i32>,
     /// Array bounds, one per dimension, `None` for `[]`.
     pub array_bounds: Vec<Option<i32>>,
     pub setof: bool,
-    /// `table.column%TYPE`.
+    /// Whether the type was written as `table.column%TYPE`.
     pub pct_type: bool,
     pub pos: usize,
 }

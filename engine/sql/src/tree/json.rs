@@ -16,49 +16,49 @@ pub struct JsonExpr {
 /// The kinds of [`JsonExpr`].
 #[derive(Clone, Debug)]
 pub enum JsonExprKind {
-    /// JSON_OBJECT, JSON_ARRAY and their aggregates.
+    /// A JSON_OBJECT, JSON_ARRAY, JSON_OBJECTAGG or JSON_ARRAYAGG constructor.
     Constructor(Box<JsonConstructor>),
-    /// JSON_ARRAY(query), as the subquery that aggregates it.
+    /// A `JSON_ARRAY(query)` constructor, rewritten as a subquery that aggregates the query's rows.
     ArrayOfQuery(Box<SubLink>),
     /// JSON(), with a flag for WITH UNIQUE KEYS.
     Parse(JsonValue, bool),
-    /// JSON_SCALAR.
+    /// A JSON_SCALAR call.
     Scalar(Expr),
-    /// JSON_SERIALIZE.
+    /// A JSON_SERIALIZE call, with its optional RETURNING clause.
     Serialize(JsonValue, Option<Box<JsonReturning>>),
     /// IS JSON, with the item type keyword and a flag for WITH UNIQUE KEYS.
     Predicate(Expr, &'static str, bool),
-    /// JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE.
+    /// A JSON_EXISTS, JSON_QUERY, JSON_VALUE or JSON_TABLE call.
     Query(Box<JsonQuery>),
 }
 
-/// JSON_OBJECT, JSON_ARRAY, JSON_OBJECTAGG or JSON_ARRAYAGG.
+/// A JSON_OBJECT, JSON_ARRAY, JSON_OBJECTAGG or JSON_ARRAYAGG constructor.
 #[derive(Clone, Debug, Default)]
 pub struct JsonConstructor {
     /// Whether it builds an object rather than an array.
     pub is_object: bool,
-    /// The values, with their keys in an object.
+    /// The member values. For an object, each is paired with its key.
     pub members: Vec<(Option<Expr>, JsonValue)>,
-    /// ABSENT ON NULL.
+    /// Whether NULL values are omitted (ABSENT ON NULL).
     pub absent_on_null: bool,
-    /// WITH UNIQUE KEYS.
+    /// Whether duplicate keys are an error (WITH UNIQUE KEYS).
     pub unique_keys: bool,
-    /// RETURNING.
+    /// The RETURNING clause, if any.
     pub returning: Option<JsonReturning>,
-    /// ORDER BY, FILTER and OVER of an aggregate.
+    /// For an aggregate constructor, a call node that holds its ORDER BY, FILTER and OVER clauses.
     pub aggregate: Option<FuncCall>,
 }
 
-/// A value that may be JSON text.
+/// A value passed to an SQL/JSON construct, with an optional FORMAT JSON clause.
 #[derive(Clone, Debug)]
 pub struct JsonValue {
-    /// The value.
+    /// The expression that gives the value.
     pub expr: Expr,
-    /// FORMAT JSON.
+    /// The FORMAT JSON clause, if any.
     pub format: Option<JsonFormat>,
 }
 
-/// FORMAT JSON.
+/// A FORMAT JSON clause.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonFormat {
     /// The ENCODING name, in upper case.
@@ -67,21 +67,21 @@ pub struct JsonFormat {
     pub pos: usize,
 }
 
-/// RETURNING, or the type of a column.
+/// The result type of an SQL/JSON construct: a RETURNING clause, or the type of a JSON_TABLE column.
 #[derive(Clone, Debug)]
 pub struct JsonReturning {
-    /// The type.
+    /// The name of the result type.
     pub type_name: TypeName,
-    /// FORMAT JSON.
+    /// The FORMAT JSON clause, if any.
     pub format: Option<JsonFormat>,
 }
 
 /// A JSON document and the path query to run on it.
 #[derive(Clone, Debug)]
 pub struct JsonQuery {
-    /// The context item.
+    /// The JSON document that the path is evaluated against.
     pub document: JsonValue,
-    /// PASSING.
+    /// The values and names of the path variables in the PASSING clause.
     pub passing: Vec<(JsonValue, Ident)>,
     /// The path and the clauses that follow it.
     pub path_query: JsonPathQuery,
@@ -98,13 +98,13 @@ pub struct JsonPathQuery {
     pub path: Option<Expr>,
     /// The result's type.
     pub returning: Option<JsonReturning>,
-    /// WITH WRAPPER, and whether it is unconditional.
+    /// The WITH WRAPPER option: true for UNCONDITIONAL, false for CONDITIONAL, and `None` for no wrapper.
     pub wrapper: Option<bool>,
-    /// OMIT QUOTES.
+    /// Whether OMIT QUOTES was specified.
     pub omits_quotes: bool,
-    /// ON EMPTY.
+    /// The ON EMPTY behavior, if specified.
     pub on_empty: Option<JsonBehavior>,
-    /// ON ERROR.
+    /// The ON ERROR behavior, if specified.
     pub on_error: Option<JsonBehavior>,
     /// Byte offset of the start of the construct in the query string.
     pub pos: usize,
@@ -117,11 +117,11 @@ pub enum JsonPathQueryKind {
     Exists,
     /// A JSON value, as from JSON_QUERY.
     Query,
-    /// A scalar; for a column whose type is not scalar, JSON.
+    /// A scalar, as from JSON_VALUE. A JSON_TABLE column of a non-scalar type gets a JSON value instead.
     Value,
-    /// FOR ORDINALITY.
+    /// The row number, for a FOR ORDINALITY column of JSON_TABLE.
     Ordinality,
-    /// Rows with these columns and nested paths.
+    /// The rows of JSON_TABLE or of a NESTED PATH, with these columns and nested paths.
     Rows(Vec<JsonPathQuery>),
 }
 

@@ -57,7 +57,7 @@ pub enum ObjectType {
 }
 
 impl ObjectType {
-    /// The words in the statement's command tag: `DROP TABLE`, `ALTER TABLE`.
+    /// The object type as it appears in a command tag, such as `TABLE` in `DROP TABLE`.
     pub fn tag_name(self) -> &'static str {
         use ObjectType as O;
         match self {
@@ -107,7 +107,7 @@ impl ObjectType {
     }
 }
 
-/// A role as a statement names it.
+/// A reference to a role: its name, or a keyword such as CURRENT_USER.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleSpec {
     Name(Ident),
@@ -135,7 +135,7 @@ pub struct RoleOption {
 /// The kind and value of the option.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleOptionKind {
-    /// `None` is PASSWORD NULL.
+    /// The PASSWORD option. `None` means PASSWORD NULL.
     Password(Option<String>),
     Superuser(bool),
     CreateDb(bool),
@@ -152,7 +152,7 @@ pub enum RoleOptionKind {
     SysId(i32),
 }
 
-/// GRANT and REVOKE on objects.
+/// A GRANT or REVOKE of privileges on objects.
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub is_grant: bool,
@@ -161,7 +161,7 @@ pub struct Grant {
     pub object: ObjectType,
     pub target: GrantTarget,
     pub grantees: Vec<RoleSpec>,
-    /// WITH GRANT OPTION, or REVOKE GRANT OPTION FOR.
+    /// Whether WITH GRANT OPTION was specified, or GRANT OPTION FOR in a REVOKE.
     pub grant_option: bool,
     pub granted_by: Option<RoleSpec>,
     pub behavior: DropBehavior,
@@ -179,17 +179,17 @@ pub struct Privilege {
 #[derive(Clone, Debug)]
 pub enum GrantTarget {
     Objects(Vec<ObjectRef>),
-    /// ALL TABLES IN SCHEMA.
+    /// All objects of the given type in these schemas, as in ALL TABLES IN SCHEMA.
     AllInSchema(Vec<Ident>),
 }
 
-/// GRANT role TO role.
+/// A GRANT or REVOKE of role membership.
 #[derive(Clone, Debug)]
 pub struct GrantRole {
     pub is_grant: bool,
     pub roles: Vec<Ident>,
     pub grantees: Vec<RoleSpec>,
-    /// REVOKE ... OPTION FOR sets one of the three membership options to `Some(false)`.
+    /// The ADMIN option of the membership, if specified. `REVOKE ADMIN OPTION FOR` sets it to `Some(false)`.
     pub admin_option: Option<bool>,
     pub inherit_option: Option<bool>,
     pub set_option: Option<bool>,
@@ -197,7 +197,7 @@ pub struct GrantRole {
     pub behavior: DropBehavior,
 }
 
-/// ALTER DEFAULT PRIVILEGES.
+/// An ALTER DEFAULT PRIVILEGES statement.
 #[derive(Clone, Debug)]
 pub struct AlterDefaultPrivileges {
     pub schemas: Vec<Ident>,
@@ -205,7 +205,7 @@ pub struct AlterDefaultPrivileges {
     pub action: Grant,
 }
 
-/// DROP of anything but roles and databases.
+/// A DROP statement, for any object other than a role or a database.
 #[derive(Clone, Debug)]
 pub struct Drop {
     pub object: ObjectType,
@@ -215,13 +215,14 @@ pub struct Drop {
     pub concurrently: bool,
 }
 
-/// An object, with arguments where a name is not enough.
+/// A reference to a database object: its name, plus argument types or a parent object where the name alone does not
+/// identify it.
 #[derive(Clone, Debug)]
 pub struct ObjectRef {
     pub name: ObjectName,
     /// Argument types of a function or operator; `None` when they were left out.
     pub args: Option<Vec<FunctionParameter>>,
-    /// The relation of a trigger, rule or policy; the method of an operator class.
+    /// The table of a trigger, rule or policy, or the access method of an operator class.
     pub parent: Option<ObjectName>,
 }
 
@@ -232,7 +233,7 @@ impl ObjectRef {
     }
 }
 
-/// ALTER ... RENAME.
+/// An `ALTER ... RENAME` statement.
 #[derive(Clone, Debug)]
 pub struct Rename {
     /// The type of the object being renamed.
@@ -240,11 +241,11 @@ pub struct Rename {
     /// For columns and constraints, the kind of relation named in the statement.
     pub relation_kind: ObjectType,
     pub target: ObjectRef,
-    /// The column, attribute or constraint.
+    /// The current name of the column, attribute or constraint being renamed.
     pub subname: Option<Ident>,
     pub new_name: Ident,
     pub if_exists: bool,
-    /// ONLY: do not recurse to child tables.
+    /// Whether ONLY was specified, so that child tables are not affected.
     pub only: bool,
     pub behavior: DropBehavior,
 }
@@ -253,14 +254,14 @@ pub struct Rename {
 #[derive(Clone, Debug)]
 pub enum CommentTarget {
     Object(ObjectRef),
-    /// COMMENT ON TYPE and DOMAIN.
+    /// The type or domain of COMMENT ON TYPE or COMMENT ON DOMAIN.
     Type(TypeName),
-    /// COMMENT ON CONSTRAINT c ON DOMAIN d.
+    /// A domain's constraint, as in `COMMENT ON CONSTRAINT c ON DOMAIN d`.
     DomainConstraint {
         constraint: Ident,
         domain: TypeName,
     },
-    /// COMMENT ON CAST.
+    /// A cast, identified by its source and target types.
     Cast {
         source: TypeName,
         target: TypeName,
@@ -269,7 +270,7 @@ pub enum CommentTarget {
     Transform(TransformName),
 }
 
-/// `FOR type LANGUAGE language`.
+/// Identifies a transform: `FOR type LANGUAGE language`.
 #[derive(Clone, Debug)]
 pub struct TransformName {
     pub type_name: TypeName,

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// CREATE POLICY.
+/// A CREATE POLICY statement.
 #[derive(Clone, Debug)]
 pub struct CreatePolicy {
     /// True unless the policy is AS RESTRICTIVE.
@@ -20,8 +20,8 @@ pub struct Policy {
     pub target: ObjectRef,
     /// The roles in the TO clause; empty if there is none.
     pub roles: Vec<RoleSpec>,
-    /// USING.
+    /// The USING condition, which applies to existing rows.
     pub using: Option<Expr>,
-    /// WITH CHECK.
+    /// The WITH CHECK condition, which applies to new rows.
     pub with_check: Option<Expr>,
 }

@@ -1,4 +1,4 @@
-//! SELECT, INSERT, UPDATE, DELETE.
+//! Parse tree nodes for SELECT, INSERT, UPDATE, DELETE and MERGE.
 #![allow(missing_docs)] // Fields bear the grammar's own names; types are documented.
 
 use super::expr::*;
@@ -30,11 +30,11 @@ pub struct Query {
     pub pos: usize,
 }
 
-/// The inner part of a query.
+/// The body of a query, without its WITH, ORDER BY, LIMIT and locking clauses.
 #[derive(Clone, Debug)]
 pub enum QueryBody {
     Select(Box<Select>),
-    /// VALUES (...), (...).
+    /// A VALUES list of one or more rows.
     Values {
         rows: Vec<Vec<Expr>>,
         pos: usize,
@@ -42,7 +42,7 @@ pub enum QueryBody {
     SetOp(Box<SetOperation>),
 }
 
-/// UNION, INTERSECT, EXCEPT.
+/// A UNION, INTERSECT or EXCEPT of two queries.
 #[derive(Clone, Debug)]
 pub struct SetOperation {
     pub op: SetOperator,
@@ -60,7 +60,7 @@ pub enum SetOperator {
 }
 
 impl SetOperator {
-    /// The keyword.
+    /// Returns the operator's SQL keyword.
     pub fn as_str(self) -> &'static str {
         match self {
             SetOperator::Union => "UNION",
@@ -70,17 +70,17 @@ impl SetOperator {
     }
 }
 
-/// OFFSET and LIMIT (or FETCH FIRST).
+/// The OFFSET and LIMIT (or FETCH FIRST) clauses of a query.
 #[derive(Clone, Debug, Default)]
 pub struct Limit {
     pub offset: Option<Expr>,
-    /// LIMIT ALL is a NULL literal.
+    /// The maximum number of rows. LIMIT ALL is represented as a NULL literal.
     pub count: Option<Expr>,
     pub with_ties: bool,
 }
 
 impl Limit {
-    /// Whether neither clause was given.
+    /// Whether neither OFFSET nor LIMIT was given.
     pub fn is_empty(&self) -> bool {
         self.offset.is_none() && self.count.is_none()
     }
@@ -101,7 +101,7 @@ pub struct Select {
     pub pos: usize,
 }
 
-/// DISTINCT or DISTINCT ON (...).
+/// The DISTINCT or DISTINCT ON (...) clause of a SELECT.
 #[derive(Clone, Debug)]
 pub enum Distinct {
     All,
@@ -120,7 +120,7 @@ pub struct Target {
 #[derive(Clone, Debug)]
 pub enum GroupBy {
     Expr(Expr),
-    /// `()`.
+    /// The empty grouping set, `()`.
     Empty {
         pos: usize,
     },
@@ -138,7 +138,7 @@ pub enum GroupBy {
     },
 }
 
-/// WITH.
+/// A WITH clause.
 #[derive(Clone, Debug)]
 pub struct With {
     pub recursive: bool,
@@ -153,9 +153,9 @@ pub struct Cte {
     pub columns: Vec<Ident>,
     pub materialized: Option<bool>,
     pub query: DmlStatement,
-    /// SEARCH {BREADTH|DEPTH} FIRST BY ... SET ...
+    /// The SEARCH clause, if any.
     pub search: Option<CteSearch>,
-    /// CYCLE ... SET ... USING ...
+    /// The CYCLE clause, if any.
     pub cycle: Option<CteCycle>,
     pub pos: usize,
 }
@@ -174,7 +174,7 @@ pub struct CteSearch {
 pub struct CteCycle {
     pub columns: Vec<Ident>,
     pub mark: Ident,
-    /// Mark value and default, if given.
+    /// The TO and DEFAULT values of the cycle mark column, if given.
     pub values: Option<(Expr, Expr)>,
     pub path: Ident,
     pub pos: usize,
@@ -217,17 +217,17 @@ pub enum TableRef {
 #[derive(Clone, Debug)]
 pub struct TableFunction {
     pub lateral: bool,
-    /// Each call with its own column definition list (ROWS FROM only).
+    /// The function calls. In ROWS FROM, each may have a column definition list.
     pub calls: Vec<(Expr, Vec<ColumnDefinition>)>,
     pub rows_from: bool,
     pub ordinality: bool,
     pub alias: Option<Alias>,
-    /// `AS (a int, b text)` after the item.
+    /// The column definition list after the FROM item, such as `AS (a int, b text)`.
     pub columns: Vec<ColumnDefinition>,
     pub pos: usize,
 }
 
-/// TABLESAMPLE.
+/// A TABLESAMPLE clause.
 #[derive(Clone, Debug)]
 pub struct TableSample {
     pub method: ObjectName,
@@ -244,7 +244,7 @@ pub struct Join {
     pub left: TableRef,
     pub right: TableRef,
     pub using: Vec<Ident>,
-    /// `USING (...) AS alias`.
+    /// The alias in `USING (...) AS alias`.
     pub using_alias: Option<Ident>,
     pub on: Option<Expr>,
     pub alias: Option<Alias>,
@@ -279,7 +279,7 @@ pub enum LockStrength {
 }
 
 impl LockStrength {
-    /// The clause as PostgreSQL's messages name it.
+    /// Returns the locking clause's name for error messages, such as `FOR UPDATE`.
     pub fn as_str(self) -> &'static str {
         match self {
             LockStrength::KeyShare => "FOR KEY SHARE",
@@ -290,7 +290,7 @@ impl LockStrength {
     }
 }
 
-/// NOWAIT, SKIP LOCKED.
+/// What a locking clause does about an already locked row: wait, skip it (SKIP LOCKED) or fail (NOWAIT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockWait {
     Block,
@@ -298,16 +298,16 @@ pub enum LockWait {
     Error,
 }
 
-/// INSERT.
+/// An INSERT statement.
 #[derive(Clone, Debug)]
 pub struct Insert {
     pub with: Option<With>,
     pub relation: RelationName,
-    /// Target columns; empty for all.
+    /// The target columns, or empty for all columns.
     pub columns: Vec<AssignTarget>,
-    /// `None` is DEFAULT VALUES.
+    /// The query or VALUES list that supplies the rows. `None` means DEFAULT VALUES.
     pub source: Option<Query>,
-    /// OVERRIDING SYSTEM VALUE (`Some(true)`) or USER VALUE.
+    /// The OVERRIDING clause, if any: true for SYSTEM VALUE, false for USER VALUE.
     pub overriding_system: Option<bool>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Returning,
@@ -322,11 +322,11 @@ pub struct AssignTarget {
     pub path: Vec<Indirection>,
 }
 
-/// ON CONFLICT.
+/// The ON CONFLICT clause of an INSERT.
 #[derive(Clone, Debug)]
 pub struct OnConflict {
     pub target: Option<ConflictTarget>,
-    /// `None` is DO NOTHING.
+    /// The DO UPDATE action. `None` means DO NOTHING.
     pub update: Option<ConflictUpdate>,
     pub pos: usize,
 }
@@ -350,7 +350,7 @@ pub struct IndexElement {
     pub pos: usize,
 }
 
-/// DO UPDATE SET ... WHERE ...
+/// The `DO UPDATE SET ... WHERE ...` action of ON CONFLICT.
 #[derive(Clone, Debug)]
 pub struct ConflictUpdate {
     pub set: Vec<Assignment>,
@@ -360,13 +360,13 @@ pub struct ConflictUpdate {
 /// One item of SET.
 #[derive(Clone, Debug)]
 pub enum Assignment {
-    /// `a = x`.
+    /// An assignment to one column: `a = x`.
     Single { target: AssignTarget, value: Expr },
-    /// `(a, b) = ROW(x, y)` or a subquery.
+    /// An assignment to several columns from a row or a subquery: `(a, b) = ROW(x, y)`.
     Multiple { targets: Vec<AssignTarget>, source: Expr },
 }
 
-/// UPDATE.
+/// An UPDATE statement.
 #[derive(Clone, Debug)]
 pub struct Update {
     pub with: Option<With>,
@@ -379,13 +379,13 @@ pub struct Update {
     pub pos: usize,
 }
 
-/// MERGE.
+/// A MERGE statement.
 #[derive(Clone, Debug)]
 pub struct Merge {
     pub with: Option<With>,
     pub relation: RelationName,
     pub source: TableRef,
-    /// ON.
+    /// The ON condition that joins the source to the target.
     pub condition: Expr,
     pub whens: Vec<MergeWhen>,
     pub returning: Returning,
@@ -393,14 +393,15 @@ pub struct Merge {
     pub pos: usize,
 }
 
-/// `RETURNING [WITH (OLD AS o, NEW AS n)] targets`. Without targets, there is no such clause.
+/// A `RETURNING [WITH (OLD AS o, NEW AS n)] targets` clause. If `targets` is empty, the statement has no RETURNING
+/// clause.
 #[derive(Clone, Debug, Default)]
 pub struct Returning {
     pub aliases: Vec<ReturningAlias>,
     pub targets: Vec<Target>,
 }
 
-/// `OLD AS name` or `NEW AS name`.
+/// An `OLD AS name` or `NEW AS name` alias in a RETURNING clause.
 #[derive(Clone, Debug)]
 pub struct ReturningAlias {
     pub is_old: bool,
@@ -419,7 +420,7 @@ pub enum MatchKind {
     NotMatchedByTarget,
 }
 
-/// `WHEN [NOT] MATCHED [AND condition] THEN action`.
+/// A clause of MERGE: `WHEN [NOT] MATCHED [AND condition] THEN action`.
 #[derive(Clone, Debug)]
 pub struct MergeWhen {
     pub kind: MatchKind,
@@ -437,16 +438,16 @@ pub enum MergeAction {
     },
     Delete,
     Insert {
-        /// Target columns; empty for all.
+        /// The target columns, or empty for all columns.
         columns: Vec<AssignTarget>,
-        /// OVERRIDING SYSTEM VALUE (`Some(true)`) or USER VALUE.
+        /// The OVERRIDING clause, if any: true for SYSTEM VALUE, false for USER VALUE.
         overriding_system: Option<bool>,
-        /// `None` is DEFAULT VALUES.
+        /// The values to insert. `None` means DEFAULT VALUES.
         values: Option<Vec<Expr>>,
     },
 }
 
-/// DELETE.
+/// A DELETE statement.
 #[derive(Clone, Debug)]
 pub struct Delete {
     pub with: Option<With>,
@@ -459,7 +460,7 @@ pub struct Delete {
 }
 
 impl Query {
-    /// Whether its first SELECT has INTO.
+    /// Whether the query's leftmost SELECT has an INTO clause.
     pub fn has_into(&self) -> bool {
         match &self.body {
             QueryBody::Select(select) => select.into.is_some(),

@@ -9,7 +9,7 @@ use super::table::{ColumnConstraint, ColumnDef, TableConstraint};
 use super::utility::*;
 use std::ops::Range;
 
-/// CREATE TYPE.
+/// A CREATE TYPE statement.
 #[derive(Clone, Debug)]
 pub enum CreateType {
     Composite {
@@ -24,14 +24,14 @@ pub enum CreateType {
         name: ObjectName,
         options: Vec<DefElem>,
     },
-    /// `CREATE TYPE name` or `CREATE TYPE name (INPUT = ...)`.
+    /// A shell type (`CREATE TYPE name`) or a base type (`CREATE TYPE name (INPUT = ...)`).
     Base {
         name: ObjectName,
         options: Option<Vec<DefElem>>,
     },
 }
 
-/// CREATE AGGREGATE.
+/// A CREATE AGGREGATE statement.
 #[derive(Clone, Debug)]
 pub struct CreateAggregate {
     pub or_replace: bool,
@@ -43,7 +43,7 @@ pub struct CreateAggregate {
     pub definition: Vec<DefElem>,
 }
 
-/// CREATE OPERATOR.
+/// A CREATE OPERATOR statement.
 #[derive(Clone, Debug)]
 pub struct CreateOperator {
     pub name: OpName,
@@ -51,7 +51,7 @@ pub struct CreateOperator {
     pub pos: usize,
 }
 
-/// CREATE CAST.
+/// A CREATE CAST statement.
 #[derive(Clone, Debug)]
 pub struct CreateCast {
     pub source: TypeName,
@@ -63,11 +63,11 @@ pub struct CreateCast {
 /// How a cast is implemented.
 #[derive(Clone, Debug)]
 pub enum CastMethod {
-    /// WITHOUT FUNCTION.
+    /// The types are binary-compatible (WITHOUT FUNCTION).
     Binary,
-    /// WITH INOUT.
+    /// The cast goes through text output and input (WITH INOUT).
     InOut,
-    /// WITH FUNCTION.
+    /// The cast calls this function (WITH FUNCTION).
     Function(ObjectRef),
 }
 
@@ -75,20 +75,20 @@ pub enum CastMethod {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CastContext {
     Explicit,
-    /// AS ASSIGNMENT.
+    /// The cast is applied automatically in assignments (AS ASSIGNMENT).
     Assignment,
-    /// AS IMPLICIT.
+    /// The cast is applied automatically in any context (AS IMPLICIT).
     Implicit,
 }
 
-/// ALTER TYPE ... ADD VALUE / RENAME VALUE.
+/// An `ALTER TYPE ... ADD VALUE` or `RENAME VALUE` statement on an enum.
 #[derive(Clone, Debug)]
 pub enum AlterEnum {
     AddValue {
         name: ObjectName,
         if_not_exists: bool,
         label: String,
-        /// The existing label next to which the new one goes, and whether it goes after it.
+        /// The existing label named in BEFORE or AFTER, with a flag that is true for AFTER.
         neighbour: Option<(String, bool)>,
     },
     RenameValue {
@@ -98,7 +98,7 @@ pub enum AlterEnum {
     },
 }
 
-/// CREATE DOMAIN.
+/// A CREATE DOMAIN statement.
 #[derive(Clone, Debug)]
 pub struct CreateDomain {
     pub name: ObjectName,
@@ -107,7 +107,7 @@ pub struct CreateDomain {
     pub constraints: Vec<ColumnConstraint>,
 }
 
-/// ALTER DOMAIN.
+/// The action of an ALTER DOMAIN statement.
 #[derive(Clone, Debug)]
 pub enum AlterDomainCommand {
     SetDefault(Expr),
@@ -127,7 +127,7 @@ pub enum AlterDomainCommand {
     },
 }
 
-/// CREATE FUNCTION and CREATE PROCEDURE.
+/// A CREATE FUNCTION or CREATE PROCEDURE statement.
 #[derive(Clone, Debug)]
 pub struct CreateFunction {
     pub or_replace: bool,
@@ -135,27 +135,28 @@ pub struct CreateFunction {
     pub name: ObjectName,
     pub params: Vec<FunctionParameter>,
     pub returns: Option<TypeName>,
-    /// RETURNS TABLE (...): columns come as parameters of mode `Table`.
+    /// Whether the function is declared with RETURNS TABLE (...). Its columns are then among the parameters, with mode
+    /// `Table`.
     pub returns_table: bool,
     pub options: Vec<FunctionOption>,
     /// A SQL-standard body (RETURN or BEGIN ATOMIC).
     pub sql_body: Option<SqlBody>,
 }
 
-/// RETURN expression, or the statements between BEGIN ATOMIC and END.
+/// An SQL-standard routine body: `RETURN expression`, or statements between BEGIN ATOMIC and END.
 #[derive(Clone, Debug)]
 pub struct SqlBody {
     /// Byte range of the body in the query string.
     pub range: Range<usize>,
-    /// BEGIN ATOMIC ... END.
+    /// Whether the body is written as `BEGIN ATOMIC ... END`.
     pub is_atomic: bool,
-    /// Statements; RETURN is a SELECT of one value.
+    /// The body's statements. A RETURN is represented as a SELECT of one value.
     pub statements: Vec<Statement>,
     /// For each statement, whether it was written as RETURN.
     pub returns: Vec<bool>,
 }
 
-/// ALTER FUNCTION, PROCEDURE and ROUTINE with options.
+/// An ALTER FUNCTION, PROCEDURE or ROUTINE statement that changes options.
 #[derive(Clone, Debug)]
 pub struct AlterFunction {
     pub object: ObjectType,
@@ -173,7 +174,7 @@ pub struct FunctionParameter {
     pub pos: usize,
 }
 
-/// IN, OUT, INOUT, VARIADIC, TABLE.
+/// The mode of a function parameter, such as IN, OUT or VARIADIC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParameterMode {
     /// No mode was specified.
@@ -195,11 +196,11 @@ pub struct FunctionOption {
 /// The kind and value of the option.
 #[derive(Clone, Debug)]
 pub enum FunctionOptionKind {
-    /// AS 'body' or AS 'object', 'symbol', with the offset of the first string's contents if they appear verbatim in
-    /// the query string.
+    /// The `AS 'body'` or `AS 'object', 'symbol'` option. Also holds the byte offset of the first string's contents, if
+    /// they appear verbatim in the query string.
     As(Vec<String>, Option<usize>),
     Language(String),
-    /// IMMUTABLE, STABLE, VOLATILE: 'i', 's', 'v'.
+    /// The volatility: 'i' for IMMUTABLE, 's' for STABLE, 'v' for VOLATILE.
     Volatility(char),
     Strict(bool),
     SecurityDefiner(bool),
@@ -209,32 +210,32 @@ pub enum FunctionOptionKind {
     Rows(String),
     Support(ObjectName),
     Set(SetStatement),
-    /// PARALLEL word.
+    /// The PARALLEL option, with the word that follows it, such as `safe`.
     Parallel(String),
     Transform(Vec<TypeName>),
 }
 
-/// CREATE TRIGGER.
+/// A CREATE TRIGGER statement.
 #[derive(Clone, Debug)]
 pub struct CreateTrigger {
     pub or_replace: bool,
-    /// CONSTRAINT TRIGGER.
+    /// Whether this is a constraint trigger.
     pub is_constraint: bool,
     pub name: Ident,
     pub timing: TriggerTiming,
     pub events: Vec<TriggerEvent>,
     pub relation: ObjectName,
-    /// FROM: the relation that a constraint trigger refers to.
+    /// The relation in the FROM clause of a constraint trigger.
     pub referenced: Option<ObjectName>,
     pub deferrable: bool,
     pub initially_deferred: bool,
-    /// REFERENCING.
+    /// The transition tables named in the REFERENCING clause.
     pub transitions: Vec<TransitionTable>,
-    /// FOR EACH ROW.
+    /// Whether the trigger fires FOR EACH ROW rather than once per statement.
     pub for_each_row: bool,
-    /// WHEN.
+    /// The WHEN condition, if any.
     pub condition: Option<Expr>,
-    /// Byte offsets of the WHEN condition's references to NEW (true) and OLD (false).
+    /// The WHEN condition's references to OLD and NEW. Each is a flag that is true for NEW, and a byte offset.
     pub row_references: Vec<(bool, usize)>,
     pub function: ObjectName,
     pub args: Vec<String>,
@@ -262,7 +263,7 @@ pub enum TriggerEvent {
 #[derive(Clone, Debug)]
 pub struct TransitionTable {
     pub is_new: bool,
-    /// TABLE, not ROW.
+    /// Whether the item was written with TABLE rather than ROW.
     pub is_table: bool,
     pub name: Ident,
 }

@@ -3,31 +3,31 @@
 
 use super::expr::*;
 
-/// BEGIN, COMMIT and so on.
+/// A transaction control statement, such as BEGIN or COMMIT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionStatement {
-    /// BEGIN.
+    /// A BEGIN statement.
     Begin(TransactionModes),
-    /// START TRANSACTION.
+    /// A START TRANSACTION statement.
     Start(TransactionModes),
-    /// COMMIT or END [AND CHAIN].
+    /// A COMMIT or END statement, optionally with AND CHAIN.
     Commit {
         chain: bool,
     },
-    /// ROLLBACK or ABORT [AND CHAIN].
+    /// A ROLLBACK or ABORT statement, optionally with AND CHAIN.
     Rollback {
         chain: bool,
     },
     Savepoint(Ident),
     Release(Ident),
     RollbackTo(Ident),
-    /// PREPARE TRANSACTION.
+    /// A PREPARE TRANSACTION statement, with the transaction's global identifier.
     PrepareTransaction(String),
     CommitPrepared(String),
     RollbackPrepared(String),
 }
 
-/// ISOLATION LEVEL, READ ONLY, DEFERRABLE.
+/// The modes requested for a transaction: ISOLATION LEVEL, READ ONLY and DEFERRABLE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionModes {
     pub isolation: Option<IsolationLevel>,
@@ -56,10 +56,10 @@ impl IsolationLevel {
     }
 }
 
-/// SET and RESET.
+/// A SET or RESET statement.
 #[derive(Clone, Debug)]
 pub struct SetStatement {
-    /// SET LOCAL.
+    /// Whether this is SET LOCAL, which lasts only until the end of the transaction.
     pub local: bool,
     pub action: SetAction,
 }
@@ -67,29 +67,30 @@ pub struct SetStatement {
 /// The action of a SET or RESET statement.
 #[derive(Clone, Debug)]
 pub enum SetAction {
-    /// SET name = values. TIME ZONE, NAMES, ROLE and so on come under their setting's name.
+    /// A `SET name = values` statement. Special forms such as SET TIME ZONE, NAMES and ROLE are represented with the
+    /// name of the setting that they change.
     Value {
         name: String,
         values: Vec<SetValue>,
     },
-    /// SET name TO DEFAULT.
+    /// A `SET name TO DEFAULT` statement.
     Default {
         name: String,
     },
-    /// SET name FROM CURRENT (of CREATE FUNCTION).
+    /// The `SET name FROM CURRENT` clause of CREATE FUNCTION.
     FromCurrent {
         name: String,
     },
-    /// RESET name.
+    /// A `RESET name` statement.
     Reset {
         name: String,
     },
     ResetAll,
-    /// SET TRANSACTION.
+    /// A SET TRANSACTION statement.
     Transaction(TransactionModes),
-    /// SET SESSION CHARACTERISTICS AS TRANSACTION.
+    /// A SET SESSION CHARACTERISTICS AS TRANSACTION statement.
     SessionCharacteristics(TransactionModes),
-    /// SET TRANSACTION SNAPSHOT.
+    /// A SET TRANSACTION SNAPSHOT statement, with the snapshot's ID.
     TransactionSnapshot(String),
 }
 
@@ -99,9 +100,9 @@ pub enum SetValue {
     /// A string or a bare word.
     String(String),
     Integer(i32),
-    /// Any other number, as written.
+    /// A number that is not a 32-bit integer, as written.
     Number(String),
-    /// SET TIME ZONE INTERVAL '...': the type (with its typmod) and the string.
+    /// The value of `SET TIME ZONE INTERVAL '...'`: the interval type with its modifier, and the string.
     Interval {
         type_name: TypeName,
         text: String,

@@ -20,13 +20,13 @@ pub struct Statement {
 pub enum StatementKind {
     /// SELECT, VALUES or TABLE, optionally with WITH. `SELECT INTO` is [`UtilityStatement::CreateTableAs`].
     Query(Box<Query>),
-    /// INSERT.
+    /// An INSERT statement.
     Insert(Box<Insert>),
-    /// UPDATE.
+    /// An UPDATE statement.
     Update(Box<Update>),
-    /// DELETE.
+    /// A DELETE statement.
     Delete(Box<Delete>),
-    /// MERGE.
+    /// A MERGE statement.
     Merge(Box<Merge>),
     /// A utility statement: any statement that is not planned.
     Utility(Box<UtilityStatement>),

@@ -6,7 +6,7 @@ use super::object::{ObjectType, RoleSpec};
 use super::query::{IndexElement, RelationName};
 use super::utility::*;
 
-/// CREATE TABLE.
+/// A CREATE TABLE statement.
 #[derive(Clone, Debug)]
 pub struct CreateTable {
     pub name: ObjectName,
@@ -14,12 +14,12 @@ pub struct CreateTable {
     pub if_not_exists: bool,
     pub elements: Vec<TableElement>,
     pub inherits: Vec<ObjectName>,
-    /// PARTITION OF parent, with its bound.
+    /// The parent table and partition bound of PARTITION OF.
     pub partition_of: Option<(ObjectName, PartitionBound)>,
     pub partition_by: Option<PartitionSpec>,
-    /// OF type.
+    /// The composite type of a typed table (`OF type`).
     pub of_type: Option<TypeName>,
-    /// USING access method.
+    /// The table access method named in USING.
     pub access_method: Option<Ident>,
     /// WITH (...) storage parameters.
     pub options: Vec<DefElem>,
@@ -33,13 +33,13 @@ pub enum Persistence {
     /// An ordinary relation.
     #[default]
     Permanent,
-    /// UNLOGGED.
+    /// An UNLOGGED relation.
     Unlogged,
-    /// TEMPORARY.
+    /// A TEMPORARY relation.
     Temporary,
 }
 
-/// ON COMMIT of a temporary table.
+/// The ON COMMIT action of a temporary table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnCommit {
     /// No ON COMMIT clause: the rows are preserved.
@@ -58,7 +58,7 @@ pub enum TableElement {
     Like(LikeClause),
 }
 
-/// LIKE source INCLUDING ... EXCLUDING ...
+/// A `LIKE source` clause of CREATE TABLE, with its INCLUDING and EXCLUDING options.
 #[derive(Clone, Debug)]
 pub struct LikeClause {
     pub source: ObjectName,
@@ -66,7 +66,7 @@ pub struct LikeClause {
     pub options: Vec<(LikeOption, bool)>,
 }
 
-/// What LIKE can copy.
+/// A property of the source table that a LIKE clause can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LikeOption {
     Comments,
@@ -85,7 +85,7 @@ pub enum LikeOption {
 #[derive(Clone, Debug)]
 pub struct ColumnDef {
     pub name: Ident,
-    /// `None` in a typed table or a partition (`col WITH OPTIONS ...`).
+    /// The column's type. `None` in a typed table or a partition (`col WITH OPTIONS ...`).
     pub type_name: Option<TypeName>,
     pub storage: Option<Ident>,
     pub compression: Option<Ident>,
@@ -99,7 +99,7 @@ pub struct ColumnDef {
 /// A constraint in a column definition.
 #[derive(Clone, Debug)]
 pub struct ColumnConstraint {
-    /// CONSTRAINT name.
+    /// The name given with CONSTRAINT, if any.
     pub name: Option<Ident>,
     pub kind: ColumnConstraintKind,
     pub attributes: ConstraintAttributes,
@@ -116,12 +116,12 @@ pub enum ColumnConstraintKind {
         expr: Expr,
         no_inherit: bool,
     },
-    /// GENERATED ALWAYS AS (expr) [STORED|VIRTUAL].
+    /// A generated column: `GENERATED ALWAYS AS (expr) [STORED|VIRTUAL]`.
     Generated {
         expr: Expr,
         stored: bool,
     },
-    /// GENERATED {ALWAYS|BY DEFAULT} AS IDENTITY.
+    /// An identity column: `GENERATED {ALWAYS|BY DEFAULT} AS IDENTITY`.
     Identity {
         always: bool,
         options: Vec<SequenceOption>,
@@ -131,7 +131,7 @@ pub enum ColumnConstraintKind {
     References(References),
 }
 
-/// DEFERRABLE, INITIALLY DEFERRED, NOT VALID, NO INHERIT, ENFORCED.
+/// The attributes of a constraint: DEFERRABLE, INITIALLY DEFERRED, NOT VALID, NO INHERIT and ENFORCED.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConstraintAttributes {
     pub deferrable: Option<bool>,
@@ -142,7 +142,7 @@ pub struct ConstraintAttributes {
 }
 
 impl ConstraintAttributes {
-    /// False for NOT ENFORCED.
+    /// Whether the constraint is enforced, which it is unless NOT ENFORCED was specified.
     pub fn is_enforced(self) -> bool {
         self.enforced != Some(false)
     }
@@ -151,34 +151,34 @@ impl ConstraintAttributes {
 /// The index parameters of a UNIQUE or PRIMARY KEY constraint.
 #[derive(Clone, Debug, Default)]
 pub struct IndexConstraint {
-    /// UNIQUE NULLS NOT DISTINCT.
+    /// Whether NULLS NOT DISTINCT was specified, so that NULLs count as equal.
     pub nulls_not_distinct: bool,
-    /// The last column is WITHOUT OVERLAPS.
+    /// Whether the last key column is marked WITHOUT OVERLAPS.
     pub without_overlaps: bool,
     pub include: Vec<Ident>,
     pub options: Vec<DefElem>,
     pub tablespace: Option<Ident>,
-    /// USING INDEX name.
+    /// The existing index named in USING INDEX.
     pub existing_index: Option<Ident>,
 }
 
-/// REFERENCES.
+/// The REFERENCES clause of a foreign key.
 #[derive(Clone, Debug)]
 pub struct References {
     pub table: ObjectName,
     pub columns: Vec<Ident>,
-    /// The last referencing column is a PERIOD.
+    /// Whether the last referencing column is marked PERIOD.
     pub from_period: bool,
-    /// The last referenced column is a PERIOD.
+    /// Whether the last referenced column is marked PERIOD.
     pub to_period: bool,
     pub match_type: MatchType,
     pub on_update: ReferentialAction,
     pub on_delete: ReferentialAction,
-    /// ON DELETE SET NULL (columns).
+    /// The columns listed in `ON DELETE SET NULL (columns)` or `SET DEFAULT (columns)`.
     pub on_delete_columns: Vec<Ident>,
 }
 
-/// MATCH of a foreign key.
+/// The MATCH type of a foreign key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MatchType {
     #[default]
@@ -186,7 +186,7 @@ pub enum MatchType {
     Full,
 }
 
-/// ON DELETE and ON UPDATE.
+/// The ON DELETE or ON UPDATE action of a foreign key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReferentialAction {
     #[default]
@@ -229,14 +229,14 @@ pub enum TableConstraintKind {
     },
     Exclude {
         method: Option<Ident>,
-        /// Each element with its operator.
+        /// The index elements of the exclusion constraint, each with its operator.
         elements: Vec<(IndexElement, OpName)>,
         index: IndexConstraint,
         where_clause: Option<Expr>,
     },
 }
 
-/// PARTITION BY.
+/// The PARTITION BY clause of a table.
 #[derive(Clone, Debug)]
 pub struct PartitionSpec {
     pub strategy: Ident,
@@ -251,7 +251,7 @@ pub struct PartitionBound {
     pub pos: usize,
 }
 
-/// FOR VALUES ... or DEFAULT.
+/// The kind of a partition bound: DEFAULT, or a form of FOR VALUES.
 #[derive(Clone, Debug)]
 pub enum PartitionBoundKind {
     Default,
@@ -260,14 +260,14 @@ pub enum PartitionBoundKind {
     Hash { modulus: i32, remainder: i32 },
 }
 
-/// ALTER TABLE, and the same syntax for views, indexes, sequences, types.
+/// An ALTER TABLE statement, or the same syntax applied to a view, index, sequence or type.
 #[derive(Clone, Debug)]
 pub struct AlterTable {
     pub object: ObjectType,
     pub if_exists: bool,
     pub relation: RelationName,
     pub commands: Vec<AlterTableCommand>,
-    /// ALTER TYPE ... CASCADE: typed tables of this type are altered too.
+    /// Whether ALTER TYPE has CASCADE, so that typed tables of the type are altered as well.
     pub cascade: bool,
 }
 
@@ -283,7 +283,7 @@ pub enum AlterTableCommand {
         name: Ident,
         behavior: DropBehavior,
     },
-    /// ALTER COLUMN ... TYPE.
+    /// Changes a column's type (ALTER COLUMN ... TYPE).
     AlterType {
         name: Ident,
         type_name: TypeName,
@@ -311,7 +311,7 @@ pub enum AlterTableCommand {
         name: Ident,
         if_exists: bool,
     },
-    /// SET STATISTICS, by name or (for indexes) by column number.
+    /// Sets a column's statistics target (SET STATISTICS). The column is given by name or, for an index, by number.
     SetStatistics {
         name: Option<Ident>,
         number: Option<i32>,
@@ -369,7 +369,7 @@ pub enum AlterTableCommand {
     SetLogged,
     SetUnlogged,
     SetWithoutOids,
-    /// `None` is DEFAULT.
+    /// Changes the table's access method (SET ACCESS METHOD). `None` means DEFAULT.
     SetAccessMethod(Option<Ident>),
     SetTablespace(Ident),
     SetOptions(Vec<DefElem>),
@@ -378,18 +378,18 @@ pub enum AlterTableCommand {
     NoInherit(ObjectName),
     OfType(TypeName),
     NotOf,
-    /// OPTIONS of a foreign table, or of its column.
+    /// Changes the OPTIONS of a foreign table, or of one of its columns.
     ForeignOptions {
         column: Option<Ident>,
         options: Vec<super::ForeignOption>,
     },
     ReplicaIdentity(ReplicaIdentity),
-    /// ENABLE or DISABLE TRIGGER.
+    /// Enables or disables triggers.
     Trigger {
         name: TriggerTarget,
         state: TriggerState,
     },
-    /// ENABLE or DISABLE RULE.
+    /// Enables or disables a rule.
     Rule {
         name: Ident,
         state: TriggerState,
@@ -411,7 +411,7 @@ pub enum AlterTableCommand {
     },
 }
 
-/// REPLICA IDENTITY.
+/// The REPLICA IDENTITY setting of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaIdentity {
     Default,
@@ -428,7 +428,7 @@ pub enum TriggerTarget {
     User,
 }
 
-/// ENABLE, DISABLE, ENABLE ALWAYS, ENABLE REPLICA.
+/// The firing state of a trigger or rule, as set by ENABLE, DISABLE, ENABLE ALWAYS or ENABLE REPLICA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TriggerState {
     Enabled,

@@ -4,7 +4,7 @@
 
 use super::{DefElem, Ident, ObjectName};
 
-/// A statement about a configuration or a dictionary.
+/// A CREATE or ALTER TEXT SEARCH statement.
 #[derive(Clone, Debug)]
 pub struct TextSearch {
     pub name: ObjectName,
@@ -16,19 +16,20 @@ pub struct TextSearch {
 pub enum TextSearchCommand {
     CreateConfiguration(Vec<DefElem>),
     CreateDictionary(Vec<DefElem>),
-    /// CREATE TEXT SEARCH PARSER
+    /// A CREATE TEXT SEARCH PARSER statement, with its options.
     CreateParser(Vec<DefElem>),
-    /// CREATE TEXT SEARCH TEMPLATE
+    /// A CREATE TEXT SEARCH TEMPLATE statement, with its options.
     CreateTemplate(Vec<DefElem>),
     AlterDictionary(Vec<DefElem>),
-    /// A mapping change. Empty `token_types` means all token types.
+    /// A change to a configuration's mapping from token types to dictionaries. Empty `token_types` means all token
+    /// types.
     Mapping {
         token_types: Vec<Ident>,
         change: MappingChange,
     },
 }
 
-/// ADD, ALTER or DROP MAPPING.
+/// The change made by ADD, ALTER or DROP MAPPING on a text search configuration.
 #[derive(Clone, Debug)]
 pub enum MappingChange {
     Add(Vec<ObjectName>),
@@ -38,7 +39,7 @@ pub enum MappingChange {
 }
 
 impl TextSearch {
-    /// The command tag.
+    /// Returns the statement's command tag.
     pub fn tag(&self) -> &'static str {
         match self.command {
             TextSearchCommand::CreateConfiguration(_) => "CREATE TEXT SEARCH CONFIGURATION",

@@ -10,12 +10,12 @@ use super::statement::Statement;
 use super::table::*;
 use std::ops::Range;
 
-/// Every utility statement.
+/// A utility statement: any statement other than SELECT, INSERT, UPDATE, DELETE and MERGE.
 #[derive(Clone, Debug)]
 pub enum UtilityStatement {
     Transaction(TransactionStatement),
     CreateTable(CreateTable),
-    /// CREATE TABLE AS, SELECT INTO, CREATE MATERIALIZED VIEW.
+    /// A CREATE TABLE AS, SELECT INTO or CREATE MATERIALIZED VIEW statement.
     CreateTableAs(CreateTableAs),
     AlterTable(AlterTable),
     CreateIndex(CreateIndex),
@@ -36,14 +36,14 @@ pub enum UtilityStatement {
         name: Ident,
         options: Vec<DefElem>,
     },
-    /// ALTER DATABASE name SET TABLESPACE.
+    /// An `ALTER DATABASE name SET TABLESPACE` statement.
     AlterDatabaseTablespace {
         name: Ident,
         tablespace: Ident,
     },
-    /// ALTER SYSTEM SET/RESET.
+    /// An ALTER SYSTEM SET or RESET statement.
     AlterSystem(SetStatement),
-    /// ALTER DATABASE name SET/RESET.
+    /// An `ALTER DATABASE name SET` or `RESET` statement.
     AlterDatabaseSet {
         name: Ident,
         setting: SetStatement,
@@ -62,13 +62,13 @@ pub enum UtilityStatement {
         role: RoleSpec,
         options: Vec<RoleOption>,
     },
-    /// ALTER ROLE name [IN DATABASE db] SET/RESET; `role` is `None` for ALL.
+    /// An `ALTER ROLE name [IN DATABASE db] SET` or `RESET` statement. `role` is `None` for ALL.
     AlterRoleSet {
         role: Option<RoleSpec>,
         database: Option<Ident>,
         setting: SetStatement,
     },
-    /// ALTER GROUP name ADD/DROP USER.
+    /// An `ALTER GROUP name ADD USER` or `DROP USER` statement.
     AlterGroup {
         group: RoleSpec,
         add: bool,
@@ -93,14 +93,14 @@ pub enum UtilityStatement {
     CreateAggregate(CreateAggregate),
     CreateOperator(CreateOperator),
     TextSearch(super::TextSearch),
-    /// ALTER OPERATOR ... SET.
+    /// An `ALTER OPERATOR ... SET` statement.
     AlterOperator {
         target: ObjectRef,
         options: Vec<DefElem>,
     },
     CreateCast(CreateCast),
     CollationOrOpclass(Box<super::CollationOrOpclassStatement>),
-    /// SECURITY LABEL, with its provider.
+    /// A SECURITY LABEL statement, with the name of its provider, if given.
     SecurityLabel(Option<String>),
     DropCast {
         source: TypeName,
@@ -108,9 +108,9 @@ pub enum UtilityStatement {
         if_exists: bool,
         behavior: DropBehavior,
     },
-    /// ALTER ... RENAME.
+    /// An `ALTER ... RENAME` statement.
     Rename(Rename),
-    /// ALTER ... SET SCHEMA.
+    /// An `ALTER ... SET SCHEMA` statement.
     AlterObjectSchema {
         object: ObjectType,
         target: ObjectRef,
@@ -129,7 +129,7 @@ pub enum UtilityStatement {
         text: Option<String>,
     },
     Set(SetStatement),
-    /// SHOW name; `None` is SHOW ALL.
+    /// A SHOW statement. `name` is `None` for SHOW ALL.
     Show {
         name: Option<String>,
     },
@@ -140,13 +140,13 @@ pub enum UtilityStatement {
         statement: Box<Statement>,
     },
     Execute(Execute),
-    /// DEALLOCATE; `None` is ALL.
+    /// A DEALLOCATE statement. `name` is `None` for DEALLOCATE ALL.
     Deallocate {
         name: Option<Ident>,
     },
     DeclareCursor(DeclareCursor),
     Fetch(Fetch),
-    /// CLOSE; `None` is ALL.
+    /// A CLOSE statement. `name` is `None` for CLOSE ALL.
     ClosePortal {
         name: Option<Ident>,
     },
@@ -185,7 +185,7 @@ pub enum UtilityStatement {
     Listen {
         channel: Ident,
     },
-    /// UNLISTEN; `None` is `*`.
+    /// An UNLISTEN statement. `channel` is `None` for `UNLISTEN *`.
     Unlisten {
         channel: Option<Ident>,
     },
@@ -193,7 +193,7 @@ pub enum UtilityStatement {
         channel: Ident,
         payload: Option<String>,
     },
-    /// SET CONSTRAINTS; empty for ALL.
+    /// A SET CONSTRAINTS statement. `names` is empty for ALL.
     SetConstraints {
         names: Vec<ObjectName>,
         deferred: bool,
@@ -221,7 +221,7 @@ pub enum UtilityStatement {
         name: Ident,
         action: Box<AlterExtension>,
     },
-    /// CREATE EXTENSION.
+    /// A CREATE EXTENSION statement.
     CreateExtension {
         name: Ident,
         if_not_exists: bool,
@@ -241,7 +241,7 @@ pub enum AlterExtension {
     /// UPDATE to the given version, or to the default version.
     Update(Option<String>),
     SetSchema(Ident),
-    /// ADD or DROP.
+    /// Adds an object to the extension or removes it (ADD or DROP).
     Member {
         add: bool,
         object: ObjectType,
@@ -257,10 +257,10 @@ pub enum DropBehavior {
     Cascade,
 }
 
-/// A `name = value` option, as WITH (...), COPY, EXPLAIN and others take.
+/// A generic `name = value` option, as used by WITH (...), COPY, EXPLAIN and other statements.
 #[derive(Clone, Debug)]
 pub struct DefElem {
-    /// `namespace.name`, as in `toast.autovacuum_enabled`.
+    /// The qualifier of the option's name, such as `toast` in `toast.autovacuum_enabled`.
     pub namespace: Option<Ident>,
     pub name: Ident,
     pub value: Option<DefValue>,
@@ -315,17 +315,17 @@ pub struct IntoClause {
     pub tablespace: Option<Ident>,
 }
 
-/// CREATE TABLE AS.
+/// A CREATE TABLE AS, SELECT INTO or CREATE MATERIALIZED VIEW statement.
 #[derive(Clone, Debug)]
 pub struct CreateTableAs {
     pub into: IntoClause,
     pub source: CreateTableAsSource,
-    /// WITH [NO] DATA.
+    /// Whether the table is populated. False for WITH NO DATA.
     pub with_data: bool,
     pub if_not_exists: bool,
-    /// CREATE MATERIALIZED VIEW.
+    /// Whether the statement is CREATE MATERIALIZED VIEW.
     pub materialized_view: bool,
-    /// Written as SELECT INTO.
+    /// Whether the statement was written as SELECT INTO.
     pub select_into: bool,
     /// Byte range of the query in the query string.
     pub query_range: Range<usize>,
@@ -338,7 +338,7 @@ pub enum CreateTableAsSource {
     Execute(Execute),
 }
 
-/// CREATE INDEX.
+/// A CREATE INDEX statement.
 #[derive(Clone, Debug)]
 pub struct CreateIndex {
     pub unique: bool,
@@ -346,7 +346,7 @@ pub struct CreateIndex {
     pub if_not_exists: bool,
     pub name: Option<Ident>,
     pub relation: RelationName,
-    /// USING method; `btree` if omitted.
+    /// The index access method named in USING. `None` means `btree`.
     pub method: Option<Ident>,
     pub columns: Vec<IndexElement>,
     pub include: Vec<IndexElement>,
@@ -356,7 +356,7 @@ pub struct CreateIndex {
     pub where_clause: Option<Expr>,
 }
 
-/// CREATE VIEW.
+/// A CREATE VIEW statement.
 #[derive(Clone, Debug)]
 pub struct CreateView {
     pub or_replace: bool,
@@ -371,14 +371,14 @@ pub struct CreateView {
     pub check_option: Option<CheckOption>,
 }
 
-/// WITH CHECK OPTION.
+/// The level of a view's WITH CHECK OPTION.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckOption {
     Local,
     Cascaded,
 }
 
-/// CREATE SEQUENCE.
+/// A CREATE SEQUENCE statement.
 #[derive(Clone, Debug)]
 pub struct CreateSequence {
     pub name: ObjectName,
@@ -387,7 +387,7 @@ pub struct CreateSequence {
     pub options: Vec<SequenceOption>,
 }
 
-/// ALTER SEQUENCE.
+/// An ALTER SEQUENCE statement.
 #[derive(Clone, Debug)]
 pub struct AlterSequence {
     pub name: ObjectName,
@@ -410,19 +410,19 @@ pub enum SequenceOptionKind {
     Cache(String),
     Cycle(bool),
     Increment(String),
-    /// `None` is NO MAXVALUE.
+    /// The MAXVALUE option. `None` means NO MAXVALUE.
     MaxValue(Option<String>),
-    /// `None` is NO MINVALUE.
+    /// The MINVALUE option. `None` means NO MINVALUE.
     MinValue(Option<String>),
-    /// `OWNED BY NONE` is a single part `none`.
+    /// The column named in OWNED BY. `OWNED BY NONE` is represented as the unqualified name `none`.
     OwnedBy(ObjectName),
     SequenceName(ObjectName),
     Start(String),
-    /// `None` is RESTART alone.
+    /// The RESTART option. `None` means RESTART without a value.
     Restart(Option<String>),
 }
 
-/// CREATE SCHEMA.
+/// A CREATE SCHEMA statement.
 #[derive(Clone, Debug)]
 pub struct CreateSchema {
     pub name: Option<Ident>,
@@ -432,21 +432,21 @@ pub struct CreateSchema {
     pub elements: Vec<Statement>,
 }
 
-/// EXPLAIN.
+/// An EXPLAIN statement.
 #[derive(Clone, Debug)]
 pub struct Explain {
     pub options: Vec<DefElem>,
     pub statement: Box<Statement>,
 }
 
-/// EXECUTE.
+/// An EXECUTE statement.
 #[derive(Clone, Debug)]
 pub struct Execute {
     pub name: Ident,
     pub params: Vec<Expr>,
 }
 
-/// DECLARE CURSOR.
+/// A DECLARE CURSOR statement.
 #[derive(Clone, Debug)]
 pub struct DeclareCursor {
     pub name: Ident,
@@ -461,7 +461,7 @@ pub struct DeclareCursor {
     pub query_range: Range<usize>,
 }
 
-/// FETCH and MOVE.
+/// A FETCH or MOVE statement.
 #[derive(Clone, Debug)]
 pub struct Fetch {
     pub is_move: bool,
@@ -478,14 +478,14 @@ pub enum FetchDirection {
     Relative(i64),
 }
 
-/// COPY.
+/// A COPY statement.
 #[derive(Clone, Debug)]
 pub struct Copy {
     pub source: CopySource,
     pub is_from: bool,
-    /// PROGRAM instead of a file.
+    /// Whether `filename` is a command to run (PROGRAM) rather than a file.
     pub is_program: bool,
-    /// `None` is STDIN or STDOUT.
+    /// The file name or command. `None` means STDIN or STDOUT.
     pub filename: Option<String>,
     pub options: Vec<DefElem>,
     pub where_clause: Option<Expr>,
@@ -504,7 +504,7 @@ pub enum CopySource {
     },
 }
 
-/// VACUUM and ANALYZE.
+/// A VACUUM or ANALYZE statement.
 #[derive(Clone, Debug)]
 pub struct Vacuum {
     /// True for VACUUM, false for a standalone ANALYZE.
@@ -544,7 +544,7 @@ pub enum LockMode {
     AccessExclusive = 8,
 }
 
-/// DISCARD.
+/// The session state that a DISCARD statement releases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiscardTarget {
     All,

@@ -323,7 +323,7 @@ impl Cursor<'_> {
         }))
     }
 
-    /// ADD, DROP or ALTER ATTRIBUTE of a composite type.
+    /// Parses ADD, DROP or ALTER ATTRIBUTE of a composite type.
     fn alter_attribute(&mut self) -> PgResult<AlterTableCommand> {
         let word = self.expect_one(&["add", "drop", "alter"])?;
         self.expect("attribute")?;

@@ -7,7 +7,7 @@ use redoubt_version::Behavior;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// One or more commands, or a single partition command.
+    /// Parses the commands of ALTER TABLE: a list of one or more, or a single ATTACH or DETACH PARTITION.
     pub(super) fn alter_table_commands(&mut self) -> PgResult<Vec<AlterTableCommand>> {
         if self.eat_phrase(&["attach", "partition"])? {
             let partition = self.qualified_name()?;
@@ -252,7 +252,7 @@ impl Cursor<'_> {
         Ok(AlterTableCommand::AlterType { name, type_name, collation, using })
     }
 
-    /// SET GENERATED, SET option, RESTART of an identity column.
+    /// Parses the SET GENERATED, SET sequence option and RESTART actions on an identity column.
     fn alter_identity(&mut self, name: Ident) -> PgResult<AlterTableCommand> {
         let (mut always, mut options) = (None, Vec::new());
         while self.at_any(&["set", "restart"]) {

@@ -68,7 +68,7 @@ impl Cursor<'_> {
         Ok(TransformName { type_name, language: self.col_id()? })
     }
 
-    /// `(source AS target)`.
+    /// Parses the types of a cast: `(source AS target)`.
     pub(super) fn cast_types(&mut self) -> PgResult<(TypeName, TypeName)> {
         self.expect_lparen()?;
         let source = self.type_name()?;

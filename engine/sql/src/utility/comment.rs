@@ -1,10 +1,10 @@
-//! COMMENT ON.
+//! Parsing of COMMENT ON and SECURITY LABEL.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::PgResult;
 
-/// Objects that a qualified name identifies.
+/// The object types that COMMENT ON identifies by a qualified name, with their keywords.
 const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
     (&["access", "method"], ObjectType::AccessMethod),
     (&["collation"], ObjectType::Collation),

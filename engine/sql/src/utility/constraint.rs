@@ -108,7 +108,7 @@ impl Cursor<'_> {
         Ok(true)
     }
 
-    /// ENFORCED or NOT ENFORCED, if one is next.
+    /// Parses ENFORCED (true) or NOT ENFORCED (false), if one is next.
     fn enforcement(&mut self) -> Option<bool> {
         if !Behavior::UnenforcedConstraints.is_on() || !self.at_nth(usize::from(self.at("not")), "enforced") {
             return None;
@@ -196,7 +196,7 @@ impl Cursor<'_> {
         Ok(ColumnConstraintKind::Generated { expr, stored })
     }
 
-    /// ALWAYS or BY DEFAULT.
+    /// Parses ALWAYS or BY DEFAULT after GENERATED. Returns true for ALWAYS.
     pub(super) fn generated_when(&mut self) -> PgResult<bool> {
         let always = self.expect_one(&["always", "by"])? == "always";
         if !always {
@@ -214,7 +214,7 @@ impl Cursor<'_> {
         Ok(not)
     }
 
-    /// `WITH (...)` and `USING INDEX TABLESPACE`.
+    /// Parses a constraint's `WITH (...)` and `USING INDEX TABLESPACE` clauses.
     fn index_parameters(&mut self) -> PgResult<IndexConstraint> {
         let options = match self.at("with") && *self.peek_nth(1) == Token::LParen {
             true => {
@@ -230,7 +230,7 @@ impl Cursor<'_> {
         Ok(IndexConstraint { options, tablespace, ..IndexConstraint::default() })
     }
 
-    /// The columns of a foreign key, and whether the last is a PERIOD.
+    /// Parses the column list of a foreign key. Also returns whether the last column is marked PERIOD.
     fn columns_and_period(&mut self) -> PgResult<(Vec<Ident>, bool)> {
         self.expect_lparen()?;
         let (mut columns, mut period) = (vec![self.col_id()?], false);
@@ -242,7 +242,7 @@ impl Cursor<'_> {
         Ok((columns, period))
     }
 
-    /// REFERENCES table (columns) MATCH ... ON ...
+    /// Parses a foreign key's `REFERENCES table (columns)` clause, with its MATCH type and referential actions.
     fn references(&mut self, allows_period: bool) -> PgResult<References> {
         self.expect("references")?;
         let table = self.qualified_name()?;
@@ -428,7 +428,7 @@ impl Cursor<'_> {
         Err(PgError::new(code::FEATURE_NOT_SUPPORTED, message).at(position))
     }
 
-    /// `(columns) INCLUDE ...` or `USING INDEX name`.
+    /// Parses the key of a UNIQUE or PRIMARY KEY constraint: `(columns) INCLUDE ...` or `USING INDEX name`.
     fn key_columns(&mut self) -> PgResult<(Vec<Ident>, IndexConstraint)> {
         if self.eat_phrase(&["using", "index"])? {
             let existing_index = Some(self.col_id()?);
@@ -474,7 +474,7 @@ impl Cursor<'_> {
         Ok(TableConstraintKind::Exclude { method, elements, index, where_clause })
     }
 
-    /// Any of DEFERRABLE, INITIALLY, NOT VALID, NO INHERIT, ENFORCED.
+    /// Parses any number of the constraint attributes DEFERRABLE, INITIALLY, NOT VALID, NO INHERIT and ENFORCED.
     pub(super) fn constraint_attributes(&mut self) -> PgResult<ConstraintAttributes> {
         let mut found = ConstraintAttributes::default();
         loop {

@@ -54,7 +54,8 @@ impl Cursor<'_> {
         }))
     }
 
-    /// A file name, STDIN or STDOUT (either word, whatever the direction), or a program.
+    /// Parses COPY's file name, PROGRAM command, or STDIN or STDOUT. Either of those two keywords is accepted in both
+    /// directions.
     fn copy_file(&mut self, _is_from: bool) -> PgResult<(Option<String>, bool)> {
         let pos = self.pos();
         let is_program = self.eat("program");
@@ -69,7 +70,7 @@ impl Cursor<'_> {
         Ok((Some(self.string()?), is_program))
     }
 
-    /// `[USING] DELIMITERS '...'`, from before 7.3.
+    /// Parses COPY's `[USING] DELIMITERS '...'` clause, from before PostgreSQL 7.3.
     fn old_delimiters(&mut self, options: &mut Vec<DefElem>) -> PgResult<()> {
         let pos = self.pos();
         if self.at_seq(&["using", "delimiters"]) || self.at("delimiters") {
@@ -92,7 +93,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// One option of the syntax from before 9.0.
+    /// Parses one COPY option in the syntax from before PostgreSQL 9.0.
     fn old_copy_option(&mut self) -> PgResult<Option<DefElem>> {
         let pos = self.pos();
         let text = |s: &str| Some(DefValue::String(s.into()));

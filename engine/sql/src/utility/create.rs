@@ -70,7 +70,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// TEMP, TEMPORARY, UNLOGGED, and the noise words LOCAL and GLOBAL.
+    /// Parses the optional TEMP, TEMPORARY or UNLOGGED keyword, ignoring LOCAL and GLOBAL.
     fn persistence(&mut self) -> Persistence {
         if self.at_any(&["local", "global"]) && matches!(self.word_nth(1), Some("temp" | "temporary")) {
             self.advance();
@@ -214,7 +214,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateDatabase { name, options })
     }
 
-    /// `name [=] value`, any number of them.
+    /// Parses any number of database options of the form `name [=] value`.
     pub(super) fn database_options(&mut self) -> PgResult<Vec<DefElem>> {
         let mut options = Vec::new();
         while matches!(self.peek(), Token::Word(_)) {

@@ -55,7 +55,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateTable(table))
     }
 
-    /// USING, WITH, ON COMMIT, TABLESPACE.
+    /// Parses the USING, WITH, ON COMMIT and TABLESPACE clauses of CREATE TABLE.
     fn table_options(&mut self, table: &mut CreateTable) -> PgResult<()> {
         if self.eat("using") {
             table.access_method = Some(self.col_id()?);
@@ -76,8 +76,8 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// Whether the statement is CREATE TABLE AS: next comes AS, an option that precedes AS, or a list of column names
-    /// without types.
+    /// Whether the statement being parsed is CREATE TABLE AS. It is if the table name is followed by AS, by an option
+    /// that precedes AS, or by column names without types.
     fn at_create_table_as(&self) -> bool {
         if self.at_any(&["as", "using", "with", "without", "on", "tablespace"]) {
             return true;
@@ -167,7 +167,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// `name type [COMPRESSION x] constraints`.
+    /// Parses a column definition: `name type [COMPRESSION x] constraints`.
     pub(super) fn column_def(&mut self) -> PgResult<ColumnDef> {
         let name = self.col_id()?;
         let pos = name.pos;
@@ -189,12 +189,12 @@ impl Cursor<'_> {
         }
     }
 
-    /// A compression method, or DEFAULT.
+    /// Parses a compression method name or DEFAULT.
     pub(super) fn compression_method(&mut self) -> PgResult<Ident> {
         if self.at("default") { self.col_label() } else { self.col_id() }
     }
 
-    /// `(column WITH OPTIONS constraints, ...)` of typed tables and partitions, if present.
+    /// Parses the `(column WITH OPTIONS constraints, ...)` list of a typed table or a partition, if present.
     fn typed_elements(&mut self) -> PgResult<Vec<TableElement>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());
@@ -232,7 +232,7 @@ impl Cursor<'_> {
         Ok(PartitionSpec { strategy, keys, pos })
     }
 
-    /// FOR VALUES ... or DEFAULT.
+    /// Parses a partition bound: `FOR VALUES ...` or DEFAULT.
     pub(super) fn partition_bound(&mut self) -> PgResult<PartitionBound> {
         use PartitionBoundKind as Kind;
         let pos = self.pos();
@@ -260,7 +260,7 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// MODULUS and REMAINDER, in any order.
+    /// Parses the MODULUS and REMAINDER of a hash partition, in either order.
     fn hash_bound(&mut self) -> PgResult<PartitionBoundKind> {
         self.expect_lparen()?;
         let parts = self.comma_list(|c| Ok((c.non_reserved_word()?, c.integer()?)))?;

@@ -1,11 +1,11 @@
-//! DROP.
+//! Parsing of DROP statements.
 
 use crate::cursor::Cursor;
 use crate::tree::*;
 use redoubt_error::{PgError, PgResult, code};
 use sqlparser::tokenizer::Token;
 
-/// Objects that a qualified name identifies.
+/// The object types that DROP identifies by a qualified name, with their keywords.
 const NAMED_OBJECT_TYPES: &[(&[&str], ObjectType)] = &[
     (&["access", "method"], ObjectType::AccessMethod),
     (&["collation"], ObjectType::Collation),
@@ -153,14 +153,14 @@ impl Cursor<'_> {
         }))
     }
 
-    /// `name ON relation`.
+    /// Parses `name ON relation`, which identifies a trigger, rule or policy.
     pub(super) fn name_on_relation(&mut self) -> PgResult<ObjectRef> {
         let name = ObjectName { parts: vec![self.col_id()?] };
         self.expect("on")?;
         Ok(ObjectRef { name, args: None, parent: Some(self.any_name()?) })
     }
 
-    /// `f(types)` or `f`.
+    /// Parses a function reference: `f(types)` or just `f`.
     pub(super) fn function_with_args(&mut self) -> PgResult<ObjectRef> {
         let name = self.function_name()?;
         let args = match self.eat_token(&Token::LParen) {
@@ -177,7 +177,7 @@ impl Cursor<'_> {
         Ok(ObjectRef { name, args, parent: None })
     }
 
-    /// `a(types)`, `a(*)`, `a(direct ORDER BY types)`.
+    /// Parses an aggregate reference: `a(types)`, `a(*)` or `a(direct ORDER BY types)`.
     pub(super) fn aggregate_with_args(&mut self) -> PgResult<ObjectRef> {
         let name = self.function_name()?;
         Ok(ObjectRef { name, args: self.aggregate_parameters()?.0, parent: None })

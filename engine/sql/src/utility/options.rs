@@ -7,7 +7,7 @@ use redoubt_error::PgResult;
 use sqlparser::tokenizer::Token;
 
 impl Cursor<'_> {
-    /// `(name = value, ns.name = value, name)` (reloptions).
+    /// Parses a list of storage parameters: `(name = value, ns.name = value, name)` (gram.y's reloptions).
     pub(crate) fn reloptions(&mut self) -> PgResult<Vec<DefElem>> {
         self.expect_lparen()?;
         let list = self.comma_list(|c| {
@@ -35,7 +35,7 @@ impl Cursor<'_> {
         Ok(Vec::new())
     }
 
-    /// `(name = value, ...)` (definition).
+    /// Parses an option list of the form `(name = value, ...)` (gram.y's definition).
     pub(super) fn definition(&mut self) -> PgResult<Vec<DefElem>> {
         self.expect_lparen()?;
         let list = self.comma_list(|c| {
@@ -48,7 +48,7 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// An option's value (def_arg).
+    /// Parses an option's value (gram.y's def_arg).
     fn def_arg(&mut self) -> PgResult<DefValue> {
         match self.peek() {
             Token::Number(..) => self.numeric_value(),
@@ -78,7 +78,7 @@ impl Cursor<'_> {
         })
     }
 
-    /// TRUE, FALSE, ON, a word or a string (opt_boolean_or_string).
+    /// Parses TRUE, FALSE, ON, a word or a string (gram.y's opt_boolean_or_string).
     pub(super) fn boolean_or_string(&mut self) -> PgResult<String> {
         if self.at_any(&["true", "false", "on"]) {
             return Ok(self.col_label()?.name.to_string());
@@ -89,7 +89,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// `(name [value], ...)` of EXPLAIN, VACUUM, ANALYZE, REINDEX (utility_option_list).
+    /// Parses the `(name [value], ...)` options of EXPLAIN, VACUUM, ANALYZE or REINDEX (gram.y's utility_option_list).
     pub(super) fn utility_options(&mut self) -> PgResult<Vec<DefElem>> {
         self.expect_lparen()?;
         let list = self.comma_list(|c| {
@@ -112,7 +112,7 @@ impl Cursor<'_> {
         Ok(list)
     }
 
-    /// `(name [value | * | (list)], ...)` of COPY (copy_generic_opt_list).
+    /// Parses the `(name [value | * | (list)], ...)` options of COPY (gram.y's copy_generic_opt_list).
     pub(super) fn copy_options(&mut self) -> PgResult<Vec<DefElem>> {
         self.expect_lparen()?;
         let list = self.comma_list(|c| {
@@ -166,7 +166,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// CASCADE or RESTRICT.
+    /// Parses an optional CASCADE or RESTRICT.
     pub(super) fn drop_behavior(&mut self) -> DropBehavior {
         if self.eat("cascade") {
             return DropBehavior::Cascade;
@@ -175,7 +175,7 @@ impl Cursor<'_> {
         DropBehavior::Restrict
     }
 
-    /// IF EXISTS.
+    /// Consumes IF EXISTS if it is next, and returns whether it was.
     pub(super) fn if_exists(&mut self) -> PgResult<bool> {
         if !self.eat("if") {
             return Ok(false);
@@ -184,7 +184,7 @@ impl Cursor<'_> {
         Ok(true)
     }
 
-    /// IF NOT EXISTS.
+    /// Consumes IF NOT EXISTS if it is next, and returns whether it was.
     pub(super) fn if_not_exists(&mut self) -> PgResult<bool> {
         if !self.eat("if") {
             return Ok(false);

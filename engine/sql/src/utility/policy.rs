@@ -21,7 +21,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreatePolicy(Box::new(CreatePolicy { permissive, command, policy })))
     }
 
-    /// `[TO roles] [USING (...)] [WITH CHECK (...)]`.
+    /// Parses a policy's `[TO roles] [USING (...)] [WITH CHECK (...)]` clauses.
     pub(super) fn policy(&mut self, target: ObjectRef) -> PgResult<Policy> {
         let roles = if self.eat("to") { self.role_list()? } else { Vec::new() };
         let using = self.policy_condition(&["using"])?;

@@ -1,4 +1,4 @@
-//! Roles.
+//! Parsing of statements on roles.
 
 use crate::cursor::Cursor;
 use crate::tree::*;

@@ -48,7 +48,7 @@ impl Cursor<'_> {
         })))
     }
 
-    /// RETURN expr, or BEGIN ATOMIC ... END.
+    /// Parses an SQL-standard routine body, if present: `RETURN expr` or `BEGIN ATOMIC ... END`.
     fn sql_body(&mut self) -> PgResult<Option<SqlBody>> {
         let start = self.pos();
         let mut body =
@@ -96,7 +96,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// `[mode] [name] type [DEFAULT expr]`.
+    /// Parses a function parameter: `[mode] [name] type [DEFAULT expr]`.
     pub(super) fn function_parameter(&mut self, with_default: bool) -> PgResult<FunctionParameter> {
         let pos = self.pos();
         let mode = self.parameter_mode();
@@ -287,7 +287,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::CreateType(CreateType::Base { name, options }))
     }
 
-    /// `name type [COLLATE c]` of a composite type.
+    /// Parses an attribute of a composite type: `name type [COLLATE c]`.
     pub(super) fn type_attribute(&mut self) -> PgResult<ColumnDef> {
         let name = self.col_id()?;
         let pos = name.pos;

@@ -29,7 +29,7 @@ impl Cursor<'_> {
         Ok(options)
     }
 
-    /// `(options)`, if a parenthesis is next.
+    /// Parses a parenthesized list of sequence options, if a parenthesis is next.
     pub(super) fn parenthesised_sequence_options(&mut self) -> PgResult<Vec<SequenceOption>> {
         if !self.eat_token(&Token::LParen) {
             return Ok(Vec::new());

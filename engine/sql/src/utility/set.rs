@@ -172,7 +172,7 @@ impl Cursor<'_> {
         Ok(UtilityStatement::Set(SetStatement { local: false, action }))
     }
 
-    /// RESET ..., also inside ALTER ROLE and ALTER DATABASE.
+    /// Parses a RESET clause, either as a statement or inside ALTER ROLE or ALTER DATABASE.
     pub(super) fn reset_action(&mut self) -> PgResult<SetAction> {
         self.expect("reset")?;
         if self.eat("all") {

@@ -7,7 +7,7 @@ use sqlparser::tokenizer::Token;
 
 type StatementParser = fn(&mut Cursor<'_>) -> PgResult<UtilityStatement>;
 
-/// The parser for each leading keyword, except the keywords that `Cursor::statement_kind` handles itself.
+/// The parser for each leading keyword, except the keywords that `Cursor::parse_statement_kind` handles itself.
 const PARSERS: &[(&str, StatementParser)] = &[
     ("abort", |c| c.transaction()),
     ("alter", |c| c.alter()),
@@ -58,7 +58,7 @@ const PARSERS: &[(&str, StatementParser)] = &[
 ];
 
 impl Cursor<'_> {
-    /// One statement, up to its semicolon or the end of the text.
+    /// Parses one statement, up to its semicolon or the end of the text.
     pub(crate) fn statement(&mut self) -> PgResult<Statement> {
         let start = self.pos();
         let kind = self.statement_kind()?;

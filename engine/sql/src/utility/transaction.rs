@@ -84,7 +84,7 @@ impl Cursor<'_> {
         self.at_any(&["isolation", "read", "deferrable", "not"])
     }
 
-    /// One or more modes; commas between them are optional.
+    /// Parses one or more transaction modes. Commas between them are optional.
     pub(super) fn transaction_modes(&mut self) -> PgResult<TransactionModes> {
         let mut modes = TransactionModes::default();
         loop {

@@ -1,7 +1,7 @@
 //! Syntax errors must have PostgreSQL's messages and positions. Every expected value was recorded from a PostgreSQL 15
 //! server in a failed transaction, where it only parses statements.
 
-/// Statement, SQLSTATE, 1-based position (0 for none), message.
+/// The test cases, each with a statement and its expected SQLSTATE, 1-based error position (0 for none) and message.
 const CASES: &[(&str, &str, usize, &str)] = &[
     ("SELEC 1", "42601", 1, "syntax error at or near \"SELEC\""),
     ("SELECT 1 1", "42601", 10, "syntax error at or near \"1\""),

@@ -11,7 +11,7 @@ mod utility;
 
 use redoubt_sql::tree::{QueryBody, StatementKind};
 
-/// The printed tree of an expression, or its error.
+/// Parses an expression and returns its printed tree, or the error.
 fn expr(text: &str) -> String {
     let statements = match redoubt_sql::parse(&format!("SELECT {text}")) {
         Ok(statements) => statements,

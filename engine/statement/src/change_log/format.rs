@@ -49,26 +49,28 @@ macro_rules! logged_structs {
     )*};
 }
 
-/// The output plugin that needs [`ColumnDetails`].
+/// The name of the output plugin `wal2json`, which needs [`ColumnDetails`].
 pub const DETAILED_PLUGIN: &str = "wal2json";
-/// The other output plugin, besides `wal2json`, that outputs materialized views.
+/// The name of the output plugin `test_decoding`. Like `wal2json`, it outputs materialized views.
 pub const TEXT_PLUGIN: &str = "test_decoding";
 
 /// The change kinds. The kind is the first value of each change.
 pub mod kind {
-    /// A [`Description`](super::Description) follows. If the database has a slot that uses
-    /// [`DETAILED_PLUGIN`](super::DETAILED_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails) follows that.
+    /// The change kind of a table description: a [`Description`](super::Description) follows. If the database has a
+    /// slot that uses [`WAL2JSON_PLUGIN`](super::WAL2JSON_PLUGIN), a list of [`ColumnDetails`](super::ColumnDetails)
+    /// follows that.
     pub const DESCRIPTION: u8 = b'R';
-    /// A [`RowChange`](super::RowChange) follows.
+    /// The change kind of an insert, update or delete: a [`RowChange`](super::RowChange) follows.
     pub const ROW: u8 = b'W';
-    /// A [`Truncation`](super::Truncation) follows.
+    /// The change kind of a TRUNCATE: a [`Truncation`](super::Truncation) follows.
     pub const TRUNCATION: u8 = b'T';
-    /// A [`Message`](super::Message) follows.
+    /// The change kind of a logical decoding message: a [`Message`](super::Message) follows.
     pub const MESSAGE: u8 = b'M';
-    /// The OID of a replication origin or subscription follows, and then a change made by that origin, with its own
-    /// kind.
+    /// The change kind that marks a change as made by a replication origin. The OID of the origin or subscription
+    /// follows, and then the change itself, with its own kind.
     pub const ORIGIN: u8 = b'G';
-    /// Like `ORIGIN`, but without the OID. Written by formats up to 4.
+    /// The change kind that volume formats up to 4 used to mark a change as made by a replication origin. Unlike
+    /// `ORIGIN`, it is not followed by an OID.
     pub const REPLAYED: u8 = b'O';
 }
 
@@ -83,13 +85,13 @@ logged_structs! {
 
     /// A table's name and columns.
     Table {
-        /// `pg_class.oid`.
+        /// The table's OID.
         oid: Oid,
         /// The schema name.
         schema: Arc<str>,
         /// The table name.
         name: Arc<str>,
-        /// `pg_class.relreplident`.
+        /// The table's replica identity setting (`pg_class.relreplident`).
         identity: u8,
         /// The columns, excluding dropped ones.
         columns: Vec<Column>,
@@ -109,7 +111,7 @@ logged_structs! {
         is_key: bool,
         /// Whether this is a generated column.
         is_generated: bool,
-        /// Set if the type is not built in. Values of such types are logged as text.
+        /// The names of the column's type, if it is not built in. Values of such types are logged as text.
         user_type: Option<UserType>,
     }
 
@@ -125,7 +127,7 @@ logged_structs! {
 
     /// Additional information about a column of the described table.
     ColumnDetails {
-        /// `pg_attribute.attnum`.
+        /// The column's attribute number (`pg_attribute.attnum`).
         position: i32,
         /// Whether the column may be NULL.
         is_nullable: bool,
@@ -141,11 +143,11 @@ logged_structs! {
 
     /// A type's names at the time of the change.
     TypeNames {
-        /// `pg_type.oid`.
+        /// The type's OID.
         oid: Oid,
-        /// `pg_type.typnamespace`.
+        /// The OID of the type's schema.
         namespace: Oid,
-        /// `pg_type.typname`.
+        /// The type's unqualified name (`pg_type.typname`).
         name: Arc<str>,
         /// The formatted name with its modifier, for a search path that includes the type's schema.
         visible: Arc<str>,
@@ -153,7 +155,7 @@ logged_structs! {
         qualified: Arc<str>,
     }
 
-    /// The terms on which a publication includes a table.
+    /// How a publication includes a table: the published actions, rows and columns.
     Membership {
         /// The publication's name.
         publication: Arc<str>,
@@ -180,13 +182,13 @@ logged_structs! {
         action: u8,
     }
 
-    /// A TRUNCATE.
+    /// A logged TRUNCATE statement.
     Truncation {
         /// The tables' OIDs.
         tables: Vec<Oid>,
-        /// CASCADE.
+        /// Whether CASCADE was specified.
         cascades: bool,
-        /// RESTART IDENTITY.
+        /// Whether RESTART IDENTITY was specified.
         restarts: bool,
     }
 

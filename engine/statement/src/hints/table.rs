@@ -22,11 +22,12 @@ const BY_IDENTIFIER: &str = "SELECT hints FROM ONLY hint_plan.hints WHERE query_
     AND (application_name OPERATOR(pg_catalog.=) $2 OR application_name OPERATOR(pg_catalog.=) '') \
     ORDER BY application_name DESC LIMIT 1";
 
-/// The text that contains the client's statement.
+/// The query text that the client sent, which may contain several statements, and the position of the current statement
+/// in it.
 #[derive(Clone)]
 pub(crate) struct ClientText {
     text: Arc<str>,
-    /// A byte offset within the statement.
+    /// A byte offset in the text that lies within the current statement.
     at: usize,
     /// The call depth of the statement. Routines that it calls have their own texts.
     call_depth: u32,
@@ -115,8 +116,8 @@ fn parameters(text: &str) -> impl Iterator<Item = (Range<usize>, u64)> {
     })
 }
 
-/// Replaces with `?` the parameters that stand for constants, which are those numbered above the statement's own last
-/// parameter.
+/// Takes a normalized statement, in which constants have become `$n` parameters, and replaces those parameters with
+/// `?`. They are the ones numbered above `last_own`, the highest parameter of the original statement.
 fn with_question_marks(numbered: &str, last_own: Option<u64>) -> String {
     let (mut text, mut from) = (String::new(), 0);
     for (range, _) in parameters(numbered).filter(|(_, number)| Some(*number) > last_own) {

@@ -11,7 +11,8 @@ use std::sync::{Arc, Weak};
 
 /// The state that is retained when a plan is evicted.
 pub struct EvictedPlan {
-    /// The format settings, whose identity represents all the settings that the plan was built with.
+    /// The format settings that the plan was built with. Their address is compared to detect a change to the session's
+    /// settings.
     formats: Weak<FormatSettings>,
     custom: CustomPlanStats,
 }
@@ -25,7 +26,7 @@ pub struct ResolvedNames {
 }
 
 impl ResolvedNames {
-    /// Whether the conditions still hold.
+    /// Whether the statement's names still resolve as they did for the earlier plan.
     pub fn is_valid(&self, scope: &StatementScope<'_>) -> bool {
         self.conditions.are_unchanged(scope)
             && self.only_for_user.is_none_or(|user| user == scope.session_info().user_oid())
@@ -50,7 +51,7 @@ impl CachedPlan {
         self.planned.evaluated_at_us.is_none()
     }
 
-    /// Drops the plan and its execution.
+    /// Drops the plan and its cached executor state, and returns the state needed to rebuild the plan.
     pub fn evict(self) -> EvictedPlan {
         EvictedPlan { formats: Arc::downgrade(&self.conditions.formats), custom: self.custom.into_inner() }
     }

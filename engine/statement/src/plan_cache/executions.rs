@@ -9,36 +9,38 @@ use redoubt_plan::Plan;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Weak};
 
-/// The maximum total number of plan nodes in a session's cached executions.
+/// The maximum total number of plan nodes for which a session caches executor state between runs.
 const MAX_NODES: usize = 192;
-/// The execution of a plan with more nodes than this is not cached.
+/// The maximum size of a plan, in nodes, whose executor state is cached between runs.
 const MAX_NODES_PER_PLAN: usize = MAX_NODES / 4;
 
-/// The slot in which a cached plan stores its execution, so that the execution is dropped with the plan.
+/// The slot in which a cached plan stores its executor state between runs, so that the state is dropped with the plan.
 #[derive(Default)]
 pub(super) struct ExecutionSlot {
-    /// The cached execution. `None` while it is running, so that a recursive call creates another one.
+    /// The cached executor state. `None` while it is in use, so that a recursive call creates another one.
     idle: Option<Box<Execution>>,
     conditions: Option<ExecutionConditions>,
-    /// Prevents the settings address in `conditions` from being reused for other settings.
+    /// A weak reference that keeps the format settings allocated. `conditions` identifies them by address, so that
+    /// address must not be reused for other settings.
     _settings: Weak<FormatSettings>,
     /// The number of times that `conditions` has changed.
     generation: u64,
 }
 
-/// Everything besides the plan that an execution may depend on.
+/// Everything besides the plan that cached executor state may depend on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct ExecutionConditions {
     catalogs: CatalogState,
     user: Oid,
-    /// The address of the format settings, whose identity represents all settings.
+    /// The address of the session's format settings. It is compared to detect a change to the session's settings.
     settings: usize,
 }
 
-/// The set of a session's plans that are allowed to cache their executions.
+/// The set of a session's plans that are allowed to cache their executor state between runs.
 #[derive(Default)]
 pub(crate) struct ExecutionCache {
-    /// The admitted plans, keyed by the plan's address. A plan lives as long as its slot.
+    /// The plans that may cache their executor state, keyed by the plan's address. The address stays valid because a
+    /// plan lives as long as its slot.
     by_plan: FxHashMap<usize, AdmittedPlan>,
     nodes: usize,
     evictions: usize,
@@ -50,7 +52,7 @@ struct AdmittedPlan {
 }
 
 impl ExecutionCache {
-    /// Allows a plan to cache its execution, evicting others if necessary.
+    /// Allows a plan to cache its executor state between runs, evicting the state of other plans if necessary.
     #[inline]
     pub(super) fn admit(&mut self, plan: &Arc<Plan>, slot: &Arc<Mutex<ExecutionSlot>>) {
         if Arc::weak_count(slot) == 0 && plan.nodes.len() <= MAX_NODES_PER_PLAN {
@@ -61,8 +63,8 @@ impl ExecutionCache {
         }
     }
 
-    /// Adds a plan, evicting others in arbitrary order. Evicting by age would make statements that run in a cycle all
-    /// lose their executions.
+    /// Adds a plan, evicting others in arbitrary order. If the oldest were evicted first, statements that run in a
+    /// cycle would each lose their cached executor state just before needing it.
     fn insert(&mut self, address: usize, new: AdmittedPlan) {
         self.evict(address);
         if self.nodes + new.nodes > MAX_NODES {
@@ -93,8 +95,8 @@ impl ExecutionCache {
 }
 
 impl StatementScope<'_> {
-    /// Returns an execution for a plan whose tables are locked. Reuses that of the last run if nothing has changed
-    /// since.
+    /// Returns the executor state for running a plan whose tables are locked. Reuses the state of the last run if
+    /// nothing has changed since.
     pub(crate) fn execution_of(&self, plan: &Arc<Plan>, params: &[Datum]) -> Box<Execution> {
         let mut generation = 0;
         if let Some(slot) = self.tx.state.executions.borrow().slot_of(plan)
@@ -127,8 +129,8 @@ impl StatementScope<'_> {
         }
     }
 
-    /// Returns the current execution conditions, or `None` if another transaction has changed the catalogs since the
-    /// scope was created.
+    /// Returns the current catalog state, user and settings, which cached executor state must match. Returns `None` if
+    /// another transaction has changed the catalogs since the scope was created.
     #[inline]
     fn execution_conditions(&self) -> Option<ExecutionConditions> {
         Some(ExecutionConditions {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct SizeLimits {
     tables: Box<[(Arc<Relation>, u64)]>,
-    /// Partitions and inheritance children share one limit. Otherwise a plan over all of them would be rebuilt whenever
-    /// any one grew.
+    /// The partitions and inheritance children that the plan scans. They share one size limit, because otherwise a plan
+    /// over all of them would be rebuilt whenever any one grew.
     partitions: Box<[Arc<Relation>]>,
     max_partition_blocks: u64,
 }

@@ -9,12 +9,13 @@ use crate::run::PlannedStatement;
 use redoubt_plan::{NodeKind, Plan, PlanNode};
 use std::mem::discriminant;
 
-/// Generic plans are used for statements that read up to this many partitions.
+/// The maximum number of partitions that a statement may read and still use a generic plan.
 pub(crate) const MAX_PARTITIONS: usize = 8;
 /// The number of custom plans built before the generic plan is compared with them, as in PostgreSQL.
 pub const FIRST_CUSTOM_PLANS: u64 = 5;
-/// A custom plan is tried again once in this many executions, since parameter values change. If it is beneficial, this
-/// many more are tried.
+/// The number of executions after which a custom plan is built as a trial, because the parameter values may have
+/// changed. If the trial is better than the generic plan, the same number of following executions also get custom
+/// plans.
 const TRIAL_PERIOD: u64 = 64;
 /// The assumed planning cost per range table entry.
 const PLANNING_COST: f64 = 5.0;
@@ -27,7 +28,8 @@ pub(super) struct CustomPlanStats {
     count: u64,
     /// The total cost of the custom plans, including planning cost.
     total_cost: f64,
-    /// The number of further custom plans to build even if none is beneficial.
+    /// The number of upcoming executions that get a custom plan, even if none of those plans turns out better than the
+    /// generic plan.
     trials_left: u64,
     executions_since_trial: u64,
 }
@@ -69,7 +71,7 @@ impl CachedPlan {
             || self.planned.plan.is_parameter_sensitive && guess_loses(*self.custom.lock())
     }
 
-    /// Whether this execution should build a trial custom plan to see if it is beneficial.
+    /// Whether this execution should build a custom plan as a trial, to see if it is better than the generic plan.
     pub fn is_trial_due(&self) -> bool {
         self.generic_cost.has_negligible_planning_cost && {
             let mut made = self.custom.lock();
@@ -101,7 +103,8 @@ impl PlannedStatement {
         self.plan.prunable_partitions > MAX_PARTITIONS
     }
 
-    /// Whether this generic plan can never replace the custom plan that a client expects for an unprepared statement.
+    /// Whether a statement that was sent without preparation must always get a custom plan, as its client expects,
+    /// instead of this generic plan.
     pub fn requires_custom_plan(&self) -> bool {
         self.plan.is_parameter_sensitive || self.is_always_expensive()
     }

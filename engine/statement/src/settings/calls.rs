@@ -94,8 +94,8 @@ impl Settings {
         self.undo.len()
     }
 
-    /// Undoes all but the first `changes` changes, including those made by a plain SET. Returns whether any were
-    /// undone.
+    /// Undoes the setting changes on the undo stack, except for the first `changes` of them. This includes changes made
+    /// by a plain SET. Returns whether any were undone.
     pub fn undo_since(&mut self, changes: usize) -> bool {
         if self.undo.len() <= changes {
             return false;

@@ -37,21 +37,21 @@ impl Context {
 /// The unit an integer is stored in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// A plain number.
+    /// The value is a plain number, without a unit.
     None,
-    /// Milliseconds.
+    /// The value is in milliseconds.
     Ms,
-    /// Seconds.
+    /// The value is in seconds.
     S,
-    /// Minutes.
+    /// The value is in minutes.
     Min,
-    /// Bytes.
+    /// The value is in bytes.
     B,
-    /// Kibibytes.
+    /// The value is in kibibytes.
     KB,
-    /// Pages of 8 KiB.
+    /// The value is in pages of 8 KiB.
     Pages,
-    /// Mebibytes.
+    /// The value is in mebibytes.
     MB,
     /// A file's mode, which is shown in octal.
     Mode,
@@ -60,15 +60,15 @@ pub enum Unit {
 /// A flag that gives a parameter special treatment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flag {
-    /// Reported to the client when it changes.
+    /// The parameter is reported to the client when it changes.
     Report,
     /// The parameter affects plans, and is shown by EXPLAIN (SETTINGS).
     Explain,
     /// RESET ALL does not reset the parameter.
     NoResetAll,
-    /// Not in SHOW ALL and `pg_settings`.
+    /// The parameter is not listed by SHOW ALL or `pg_settings`.
     NoShowAll,
-    /// Not in PostgreSQL's sample configuration.
+    /// The parameter is not in PostgreSQL's sample configuration file.
     NotInSample,
     /// The value is known only once the server is running.
     RuntimeComputed,
@@ -109,13 +109,13 @@ impl Flag {
 /// The type and allowed values of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
-    /// `on` or `off`.
+    /// A Boolean parameter: `on` or `off`.
     Bool,
     /// An integer within limits.
     Int(i64, i64, Unit),
     /// A floating-point number within limits.
     Real(f64, f64, Unit),
-    /// One of these words.
+    /// An enum parameter, whose value is one of the listed words.
     Enum(&'static [&'static str]),
     /// Text, checked by the parameter's own hook.
     Text,
@@ -124,7 +124,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns the kind as PostgreSQL defines it, without any `Only` restriction.
+    /// Returns the parameter's kind as PostgreSQL defines it, without Redoubt's restriction to the implemented values.
     pub fn unrestricted(self) -> Kind {
         if let Kind::Only(kind, _) = self { *kind } else { self }
     }

@@ -10,7 +10,8 @@ use redoubt_functions::Settings as FormatSettings;
 use redoubt_functions::locale::{Locale, Locales};
 use std::sync::Arc;
 
-/// The maximum number of value combinations that are cached.
+/// The maximum number of combinations of parameter values for which the derived format settings and search path are
+/// cached.
 const MAX_COMBINATIONS: usize = 32;
 
 /// The derived settings: format settings and search path.
@@ -41,7 +42,7 @@ pub(super) fn may_affect_plans(parameter: Parameter) -> bool {
 }
 
 impl Settings {
-    /// Updates the derived settings after the session has set or reset parameters.
+    /// Updates the format settings and the search path after the session has set or reset parameters.
     pub(super) fn refresh(&mut self) {
         let values: Vec<_> = self.non_default_values().collect();
         let is_same = |known: &Arc<ValueCombination>| {
@@ -58,8 +59,8 @@ impl Settings {
         self.combinations.insert(0, Arc::new(ValueCombination { values, derived: self.derived() }));
     }
 
-    /// Updates the derived settings after a base value has changed. This clears the cache, since a default may have
-    /// changed.
+    /// Updates the format settings and the search path after a parameter's base value (the one that RESET restores) has
+    /// changed. This also clears their cache, since a default may have changed.
     pub(super) fn refresh_base(&mut self) {
         self.combinations.clear();
         self.refresh();

@@ -1,6 +1,7 @@
 //! Parses lists of identifiers, such as `search_path`.
 
-/// PostgreSQL's SplitIdentifierString: comma-separated names, folded to lower case unless quoted.
+/// Splits a list of comma-separated names, folding each to lower case unless it is quoted (PostgreSQL's
+/// `SplitIdentifierString`).
 pub fn split_identifiers(text: &str) -> Option<Vec<String>> {
     let mut names = Vec::new();
     let mut rest = text.trim();

@@ -2,8 +2,8 @@
 
 use super::{Parameter, Settings, UNSET};
 
-/// Name prefixes of the superuser-only parameters that administrators may set. None of these parameters names a file or
-/// library, or disables a privilege check.
+/// The name prefixes of the superuser-only parameters that members of `rds_superuser` may set. None of these parameters
+/// names a file or library, or disables a privilege check.
 const ADMINISTRATOR_PREFIXES: [&str; 12] = [
     "auto_explain.",
     "compute_query_id",

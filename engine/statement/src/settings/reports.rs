@@ -3,7 +3,7 @@
 use super::{Flag, Parameter, Settings, table};
 
 impl Settings {
-    /// Whether [`Settings::take_reports`] may return anything.
+    /// Whether any parameter change may be waiting to be reported to the client (see [`Settings::take_reports`]).
     #[inline]
     pub fn has_reports(&self) -> bool {
         !self.reported.is_empty()

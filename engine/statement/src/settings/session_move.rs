@@ -9,7 +9,7 @@ use super::{Context, Flag, Parameter, Settings, Source, UNSET, is_custom, table}
 use redoubt_error::{PgError, PgResult};
 use serde::{Deserialize, Serialize};
 
-/// The session-specific settings that are transferred in a move.
+/// The session-specific settings that are transferred when a session moves to another instance.
 #[derive(Serialize, Deserialize)]
 pub struct MovedSettings {
     parameters: Vec<MovedSetting>,
@@ -31,8 +31,8 @@ struct MovedSetting {
 }
 
 impl MovedSettings {
-    /// Converts to the form that an earlier release passes to [`Settings::restore_without_sources`]: the values, and
-    /// the names of the custom parameters.
+    /// Converts to the form in which earlier releases transfer settings: the values without their sources, and the
+    /// names of the custom parameters. See [`Settings::restore_from_legacy_form`].
     pub fn without_sources(&self) -> (Vec<(String, String, bool)>, Vec<String>) {
         let values = self.parameters.iter().chain(&self.custom).filter_map(|setting| {
             let (text, source) = setting.value.clone()?;
@@ -43,7 +43,7 @@ impl MovedSettings {
 }
 
 impl Settings {
-    /// Exports the settings for a move. Must be called between transactions.
+    /// Exports the settings so that the session can move to another instance. Must be called between transactions.
     pub fn export_for_move(&self) -> MovedSettings {
         let Settings {
             values,
@@ -89,8 +89,8 @@ impl Settings {
         }
     }
 
-    /// Replaces the settings of a new login with those of the moved session. `server` has the server settings that the
-    /// login started from.
+    /// Replaces the settings of a new login with those of a session that moved here from another instance. `server` has
+    /// the server settings that the login started from.
     ///
     /// # Errors
     /// Fails if this instance does not know a parameter or rejects its value.
@@ -180,7 +180,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Finishes a move by queuing reports for exactly those parameters whose current values the client does not have.
+    /// Queues a ParameterStatus report for each parameter whose current value the client does not have. Called after a
+    /// session has moved here from another instance.
     pub fn restore_reports(&mut self, moved: &MovedSettings) {
         let is_known = |parameter: Parameter| {
             let (name, value) = (parameter.definition().name, self.show_parameter(parameter));
@@ -194,8 +195,8 @@ impl Settings {
         self.reported_path.clone_from(&moved.reported_path);
     }
 
-    /// Whether a parameter is transferred in a move. The role settings are not, since they need their own checks, nor
-    /// are transaction modes, which end with the transaction.
+    /// Whether a parameter is transferred when its session moves to another instance. The role settings are not, since
+    /// they need their own checks, nor are transaction modes, which end with the transaction.
     fn is_transferred(&self, parameter: Parameter) -> bool {
         let definition = parameter.definition();
         !matches!(definition.context, Context::Internal | Context::Postmaster | Context::Sighup)

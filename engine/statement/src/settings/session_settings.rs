@@ -112,12 +112,13 @@ impl SessionSettings {
         self.0.borrow().undo_len()
     }
 
-    /// Undoes all but the first `changes` changes. See [`Settings::undo_since`].
+    /// Undoes the setting changes on the undo stack, except for the first `changes` of them. See
+    /// [`Settings::undo_changes_after`].
     pub fn undo_since(&self, changes: usize) -> bool {
         self.0.borrow_mut().undo_since(changes)
     }
 
-    /// Invalidates all of the session's plans, as a new combination of settings does.
+    /// Invalidates all of the session's cached plans, as changing a setting would.
     pub(crate) fn invalidate_plans(&self) {
         self.0.borrow_mut().refresh_base();
     }
@@ -137,7 +138,7 @@ impl SessionSettings {
         self.0.borrow_mut().reset_all(level, kept);
     }
 
-    /// Ends a transaction nesting level. See [`Settings::end_level`].
+    /// Ends a transaction nesting level. See [`Settings::end_nesting_level`].
     pub fn end_level(&self, level: u32, commit: bool) {
         self.0.borrow_mut().end_level(level, commit);
     }

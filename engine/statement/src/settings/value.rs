@@ -8,7 +8,7 @@ use redoubt_version::Behavior;
 /// A validated parameter value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// On or off.
+    /// A Boolean value: on or off.
     Bool(bool),
     /// An integer, in the parameter's own unit.
     Int(i64),
@@ -39,7 +39,7 @@ fn parse_as(definition: &Definition, kind: Kind, text: &str) -> PgResult<Value> 
     }
 }
 
-/// The text that `SHOW` prints.
+/// Formats a parameter's value as `SHOW` prints it.
 pub fn show(definition: &Definition, value: &Value) -> String {
     match (value, definition.kind.unrestricted()) {
         (Value::Int(number), Kind::Int(_, _, Unit::Mode)) => format!("{number:04o}"),
@@ -217,7 +217,7 @@ mod tests {
         assert_eq!(got, expect, "{name} = {text}");
     }
 
-    /// Expectations taken from PostgreSQL 15.18.
+    /// Checks that values are parsed and shown as in PostgreSQL 15.18.
     #[test]
     fn values_are_read_and_shown_as_postgresql_does() {
         check("statement_timeout", "1000", "1s");

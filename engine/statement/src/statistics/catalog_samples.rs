@@ -15,7 +15,7 @@ use redoubt_plan::metadata::ColumnStats;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The statistics target.
+/// The statistics target for sampled catalogs: the maximum number of most common values and of histogram bins.
 const TARGET: usize = 50;
 /// The sample size. A query waits for the sample, so it is smaller than ANALYZE's and does not grow with the catalog.
 const SAMPLE_ROWS: usize = 3000;

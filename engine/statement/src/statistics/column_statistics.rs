@@ -42,7 +42,7 @@ pub(super) struct Sample<'a> {
     pub target: usize,
 }
 
-/// A run of equal values among the sorted ones.
+/// A run of equal values in the sorted sample.
 struct Run {
     first: usize,
     count: usize,
@@ -132,7 +132,7 @@ fn estimate_distinct(
     if estimate > 0.1 * sample.table_rows { -(estimate / sample.table_rows) } else { estimate }
 }
 
-/// Returns the runs that qualify as most common values.
+/// Returns the runs of equal sample values that qualify as most common values.
 fn most_common<'r>(
     sample: &Sample<'_>,
     rows: usize,

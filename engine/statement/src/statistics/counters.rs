@@ -65,9 +65,10 @@ pub struct TableCounters {
 
 #[derive(Default)]
 struct Shard {
-    /// Each table's counters, with whether the table is in `touched`, which saves a lookup there on commit.
+    /// Each table's counters, with whether the table is in `changed_tables`. The flag saves a lookup in that set on
+    /// commit.
     tables: FxHashMap<TableKey, (TableActivity, bool)>,
-    /// The tables that were changed or removed since the last [`TableCounters::take_touched`].
+    /// The tables whose counters were changed or removed since the last [`TableCounters::take_changed_tables`].
     touched: BTreeSet<TableKey>,
 }
 

@@ -29,9 +29,9 @@ pub struct RowSample {
 
 /// A column for which to compute statistics.
 pub struct Column {
-    /// `pg_attribute.attnum`.
+    /// The column's attribute number.
     pub attno: i16,
-    /// The statistics target.
+    /// The column's statistics target: the maximum number of most common values and of histogram bins.
     pub target: usize,
 }
 
@@ -47,7 +47,7 @@ impl Transaction<'_> {
         self.sample_blocks(scope, relation, wanted, wanted, Prng::from_entropy())
     }
 
-    /// Like [`Transaction::sample`], but reads at most `max_blocks` blocks.
+    /// Samples a table's rows like [`Transaction::sample_rows`], but reads at most `max_blocks` blocks.
     pub(super) fn sample_blocks(
         self,
         scope: &StatementScope<'_>,

@@ -78,7 +78,7 @@ impl Transaction<'_> {
 
     /// Adds the changes of an ended transaction (depth 0), or of an aborted subtransaction, to the shared counters.
     pub fn publish_changes(self, depth: usize, is_committed: bool) {
-        /// The capacity, in tables, that is retained for the next transaction.
+        /// The capacity of the per-table map of change counts that is retained for the next transaction.
         const RETAINED_CAPACITY: usize = 14;
         let mut ledger = self.state.transaction_stats.borrow_mut();
         ledger.release(depth + 1);

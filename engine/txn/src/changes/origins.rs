@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::state_store::Record;
 use crate::{Txn, TxnManager, Xid, XidState};
 
-/// A subscription's progress, written before `xid` commits. The commit status of `xid` selects one of the two LSNs, so
-/// the rows and the progress change atomically.
+/// A subscription's replication progress, written before transaction `xid` commits. The progress is `after_lsn` if
+/// `xid` has committed and `before_lsn` otherwise, so it changes atomically with the applied rows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct OriginProgress {
     pub(super) subscription: u32,
@@ -16,7 +16,8 @@ pub(super) struct OriginProgress {
     xid: Xid,
     before_lsn: u64,
     after_lsn: u64,
-    /// Whether the publisher's slot may since have served another branch of this volume.
+    /// Whether the subscription may have continued in another branch of this volume (such as the history that a restore
+    /// discarded), and so advanced the publisher's slot.
     #[serde(default)]
     is_branched: bool,
 }
@@ -41,8 +42,8 @@ impl TxnManager {
         Ok(if has_committed { origin.after_lsn } else { origin.before_lsn })
     }
 
-    /// Records that a subscription may have continued in another branch. The flag is cleared when its progress next
-    /// advances.
+    /// Records that a subscription may have continued in another branch of this volume, as after a restore or
+    /// backtrack. The flag is cleared when the subscription's progress next advances.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -59,7 +60,8 @@ impl TxnManager {
         self.space().pool().wait_durable(written)
     }
 
-    /// Whether the flag set by [`TxnManager::mark_origin_branched`] is still set.
+    /// Whether a subscription may have continued in another branch of this volume, as recorded by
+    /// [`TxnManager::mark_origin_branched`].
     pub fn is_origin_branched(&self, subscription: u32) -> bool {
         self.inner.changes.state.lock().origins.get(&subscription).is_some_and(|origin| origin.is_branched)
     }

@@ -15,7 +15,8 @@ use crate::{TxnManager, Xid, XidState};
 #[derive(Clone, Copy)]
 pub struct LogEnd {
     pub(super) cursor: Cursor,
-    /// The commits before the cursor end at or before this LSN, and all others start above it.
+    /// The LSN of the end of the change log. The commits before `cursor` end at or before it, and all others start
+    /// above it.
     pub lsn: Lsn,
 }
 
@@ -72,10 +73,10 @@ impl ChangeReader {
         Ok(None)
     }
 
-    /// Calls `take` for each change of the commit that was just returned, except those of aborted subtransactions.
+    /// Calls `visit` for each change of the commit that was just returned, except those of aborted subtransactions.
     ///
     /// # Errors
-    /// Same as [`ChangeReader::next_commit`], or an error from `take`.
+    /// Same as [`ChangeReader::next_commit`], or an error from `visit`.
     pub fn read_changes(&self, mut take: impl FnMut(LoggedChange<'_>) -> PgResult<()>) -> PgResult<()> {
         let mut place = ChangeLogPosition { slot: self.cursor.place.slot - 1, ..self.cursor.place };
         let mut pieces = vec![place];

@@ -17,7 +17,7 @@ pub(super) const KEY: RelKey = RelKey::main(CHANGE_LOG_NODE);
 /// The size of the special area: the page's sequence number and the next block.
 const SPECIAL_BYTES: usize = 12;
 const NEXT_BLOCK_OFFSET: u16 = 8;
-/// The size of an item's header: its kind and the position of the previous fragment.
+/// The size of a change log item's header: its kind, and the position of the same transaction's previous item.
 const ITEM_HEADER_BYTES: usize = 15;
 const COMMIT_BYTES: usize = 36;
 
@@ -40,7 +40,7 @@ pub struct LoggedCommit {
     /// The commit time, in microseconds since 2000-01-01.
     pub time_us: i64,
     pub(super) database: u32,
-    /// No later commit has fragments before this page.
+    /// The first page of the change log that may hold changes of transactions that commit later.
     pub(super) first_page: u64,
 }
 
@@ -53,7 +53,7 @@ impl LoggedCommit {
 
 pub(super) struct Ring {
     relation: Arc<Relation>,
-    /// Block 0, whose link points to the tail.
+    /// Block 0, whose next-block link points to the newest page of the log.
     head: PinnedPage,
     tail: PinnedPage,
     tail_page: u64,
@@ -108,7 +108,8 @@ impl Ring {
         self.tail.read().free_bytes().saturating_sub(SLOT_BYTES + ITEM_HEADER_BYTES + COMMIT_BYTES)
     }
 
-    /// Starts a new tail page, either by reusing the oldest page or in a new block linked before it.
+    /// Starts a new page at the end of the change log. It reuses the oldest page if `reuse_oldest` allows, and
+    /// otherwise adds a block to the ring.
     pub(super) fn start_new_page(&mut self, space: &Space, reuses: bool) -> PgResult<()> {
         let (oldest, reuses) = (next_block(&self.tail), reuses && self.pages() > 1);
         let (block, pin) = match reuses {

@@ -38,7 +38,7 @@ pub struct SlotDefinition {
 pub struct SlotStatistics {
     /// The number of commits read.
     pub transactions: u64,
-    /// The total size of their changes.
+    /// The total size in bytes of the changes in the commits that were read.
     pub bytes: u64,
     /// When the counters were last reset.
     pub reset_us: Option<i64>,
@@ -52,7 +52,7 @@ pub struct SlotStatus {
     pub pid: Option<i32>,
     /// The LSN that the client has confirmed, or `None` while the slot is being created.
     pub confirmed_lsn: Option<u64>,
-    /// The size of the change log that the slot still needs, or `None` if that has been overwritten.
+    /// The number of bytes of the change log that the slot still needs, or `None` if they have been overwritten.
     pub retained_bytes: Option<u64>,
     /// When the slot was last used, or this instance became the writer. `None` while the slot is in use.
     pub inactive_since_us: Option<i64>,
@@ -120,8 +120,8 @@ impl TxnManager {
             .any(|slot| slot.definition.database == database && &*slot.definition.plugin == plugin)
     }
 
-    /// Reserves the name of a new slot, allowing at most `limit` slots. The slot is dropped again unless it is given a
-    /// start position.
+    /// Reserves the name of a new replication slot, allowing at most `limit` slots. The slot is dropped again unless it
+    /// is given a start position.
     ///
     /// # Errors
     /// `42710` if the name is in use, `53400` if the limit is reached, or an error from the volume.
@@ -329,8 +329,8 @@ impl AcquiredSlot {
         })
     }
 
-    /// Stores the slot with a new position. The record is appended before any page that the slot has released can be
-    /// reused.
+    /// Writes the slot to the volume with a new position. The redo record is appended before any change log page that
+    /// the slot no longer needs can be reused.
     fn store(&self, state: &mut State, cursor: Cursor, confirmed: Lsn) -> PgResult<Lsn> {
         let (space, name) = (self.txns.space(), &self.definition.name);
         state.check_not_invalidated(name)?;

@@ -6,9 +6,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// A wait stops being counted if no other wait has ended for this long.
+/// The time after which a lock wait no longer counts as contention, if no other wait has ended meanwhile.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
-/// A wait also stops being counted if its own queue has not moved for this long.
+/// The time after which a lock wait no longer counts as contention if its own queue has not moved, even if other waits
+/// are ending.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -17,12 +18,12 @@ pub(super) struct Contention {
     ended: AtomicUsize,
 }
 
-/// One backend's wait, as tracked by [`Contention`].
+/// One backend's lock wait, as tracked by [`LockContention`].
 pub(super) struct CountedWait<'a> {
     contention: &'a Contention,
     start: Instant,
     ended_before: usize,
-    /// When [`CountedWait::recheck`] is next due, or `None` once the wait is no longer counted.
+    /// The time at which [`CountedWait::recheck`] is next due, or `None` once the wait no longer counts as contention.
     pub(super) recheck_at: Option<Instant>,
 }
 
@@ -39,7 +40,8 @@ impl Contention {
 }
 
 impl CountedWait<'_> {
-    /// Decides whether the wait is still counted. `moved` is when it began, or last followed its row to a new version.
+    /// Decides whether the lock wait still counts as contention. `last_progress` is when the wait began, or was last
+    /// moved to a new version of its row.
     pub(super) fn recheck(&mut self, now: Instant, moved: Instant) {
         if self.recheck_at.take_if(|at| *at <= now).is_none() {
             return;

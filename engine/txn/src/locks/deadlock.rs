@@ -44,8 +44,9 @@ pub(super) fn find_deadlock(shards: &mut [MutexGuard<'_, Shard>], start: &Arc<Ba
     None
 }
 
-/// Whether a holder of the lock `start` is waiting for that lock, directly or through the holders of other locks. Every
-/// cycle through one of its waiters requires this, and the test does not examine any queue, however long.
+/// Whether a holder of the lock `start` is itself waiting for that lock, directly or through the holders of other
+/// locks. If not, none of the lock's waiters can be in a deadlock. This test is cheap, because it examines no wait
+/// queue.
 fn holders_wait_for_lock(shards: &[MutexGuard<'_, Shard>], start: LockTag) -> bool {
     let (mut reached, mut open) = (FxHashSet::default(), vec![start]);
     while let Some(tag) = open.pop() {
@@ -86,9 +87,10 @@ impl Rearrangement<'_, '_> {
         false
     }
 
-    /// Reorders a queue to satisfy the reversed edges with as little change as possible. The queue is filled from the
-    /// end, each time with the last waiter that need not precede another. Returns false if the constraints contradict
-    /// each other.
+    /// Reorders a wait queue, with as little change as possible, so that the waiter of each reversed edge precedes its
+    /// blocker. Returns false if the constraints contradict each other.
+    ///
+    /// The queue is filled from the end, each time with the last waiter that need not precede another.
     fn reorder_queue(&mut self, tag: LockTag) -> bool {
         let queue = wait_queue_mut(self.shards, tag);
         let mut left = match self.originals.iter().find(|(touched, _)| *touched == tag) {

@@ -29,7 +29,8 @@ impl HeldModes {
         self.transaction.union(self.session_modes)
     }
 
-    /// Adds a mode with scope `life`. If the transaction did not hold it yet, returns the depth to record in the log.
+    /// Records that `mode` is held with the given scope. If the scope is a transaction that did not hold the mode yet,
+    /// returns its subtransaction depth, for the caller to record in `acquisition_order`.
     fn add(&mut self, mode: LockMode, life: LockScope) -> Option<u32> {
         let LockScope::Transaction { depth } = life else {
             self.session[mode as usize] += 1;
@@ -54,7 +55,7 @@ pub(super) enum ReleaseResult {
 }
 
 impl HeldLocks {
-    /// If the mode is already held, records that it is also held with scope `life`, and returns true.
+    /// If the mode is already held, records that it is also held with the given scope, and returns true.
     pub(super) fn acquire_again(&mut self, tag: LockTag, mode: LockMode, life: LockScope) -> bool {
         let Some(held) = self.by_tag.get_mut(&tag) else { return false };
         if !held.modes().contains(mode) {
@@ -77,10 +78,10 @@ impl HeldLocks {
         }
     }
 
-    /// Releases all locks at once if they are all transaction-scoped and on the fast path. Returns whether they were.
+    /// Releases all locks at once if they are all transaction-scoped and on the fast path. Returns whether it did so.
     pub(super) fn release_if_all_fast(&mut self) -> bool {
-        /// Clearing a hash table takes time proportional to its capacity, so the capacity is limited to this multiple
-        /// of the entries used.
+        /// The maximum ratio of the hash table's capacity to the number of entries used. A larger table is shrunk,
+        /// because clearing it takes time proportional to its capacity.
         const SLACK: usize = 32;
         let used = self.by_tag.len();
         let is_fast = self.by_tag.values().all(|held| held.shared.union(held.session_modes).is_empty());
@@ -94,7 +95,7 @@ impl HeldLocks {
         is_fast
     }
 
-    /// Marks the weak modes on `tag` that are on the fast path as shared, and returns them.
+    /// Records that the fast-path locks on `tag` have moved to the shared lock table, and returns their modes.
     pub(super) fn share_weak(&mut self, tag: LockTag) -> LockModeSet {
         let Some(held) = self.by_tag.get_mut(&tag) else { return LockModeSet::default() };
         let moved = held.modes().intersection(LockModeSet::WEAK).without(held.shared);
@@ -180,7 +181,7 @@ impl HeldLocks {
         self.by_tag.get(&tag).is_some_and(|held| held.modes().iter().any(|own| own.conflicts_with(mode)))
     }
 
-    /// The strongest mode held on `tag`, if any.
+    /// Returns the strongest mode held on `tag`, if any.
     pub(super) fn strongest(&self, tag: LockTag) -> Option<LockMode> {
         let highest_bit = self.by_tag.get(&tag)?.modes().0.checked_ilog2()?;
         Some(LockMode::ALL[highest_bit as usize - 1])

@@ -6,7 +6,8 @@ use crate::backend::Backend;
 use crate::locks::{LastWait, LockManager};
 use crate::transaction::Txn;
 
-/// The callback that receives the reports. It is called on the waiting thread, with no shard or latch held.
+/// The callback that receives reports of long lock waits. It is called on the waiting thread, with no latch or lock
+/// table mutex held.
 pub type WaitLog = Arc<dyn Fn(LongWait) + Send + Sync>;
 
 /// A report about a long wait.
@@ -70,7 +71,8 @@ impl Txn {
 }
 
 impl LockManager {
-    /// Reports the backend's current or last wait, if it logs waits. `what` is the verb phrase of the message.
+    /// Reports the backend's current or last lock wait, if `log_lock_waits` is on. `action` is the verb phrase of the
+    /// message.
     pub(super) fn log_wait(&self, backend: &Backend, what: &str, is_granted: bool) {
         let logging = backend.wait_log.lock();
         let (Some(log), row) = (logging.log.clone(), logging.row) else { return };

@@ -45,10 +45,13 @@ pub struct LockManager {
 struct StrongSlot {
     /// The number of strong locks held or requested. While it is nonzero, weak locks use the shared table.
     count: AtomicU32,
-    /// The highest commit LSN that released a strong lock. Later lockers depend on that commit.
+    /// The LSN of the latest commit that released a strong lock. Transactions that take the lock afterwards depend on
+    /// that commit becoming durable.
     released_lsn: AtomicU64,
-    /// Like `released_lsn`, for ACCESS EXCLUSIVE, the only mode that conflicts with a query. Queries must not wait for
-    /// an ANALYZE or a CREATE INDEX to become durable, which never happens without a write quorum.
+    /// The LSN of the latest commit that released an ACCESS EXCLUSIVE lock, the only mode that conflicts with a query.
+    ///
+    /// Queries depend on this instead of `strong_release_lsn`, so that they do not wait for an ANALYZE or a CREATE
+    /// INDEX to become durable. Without a write quorum, that wait would never end.
     access_exclusive_lsn: AtomicU64,
 }
 
@@ -216,8 +219,8 @@ impl LockManager {
         });
     }
 
-    /// Waits until a transaction has ended. The transaction's lock on its own ID is added to the table only now, by the
-    /// waiter.
+    /// Waits until a transaction has ended. A transaction does not enter the lock on its own ID in the lock table, so
+    /// the waiter adds it on the transaction's behalf.
     pub(crate) fn wait_for_transaction(
         &self,
         inner: &Inner,
@@ -277,7 +280,7 @@ impl LockManager {
         self.wait_for_some_holders(backend, (tag, mode), &|_| true)
     }
 
-    /// Like [`LockManager::wait_for_holders`], but only for the backends for which `matters` returns true.
+    /// Like [`LockManager::wait_for_holders`], but waits only for the backends that pass `filter`.
     ///
     /// # Errors
     /// Same as [`LockManager::acquire`].
@@ -432,8 +435,9 @@ impl LockManager {
         }
     }
 
-    /// Makes a new holder depend on the commits that released the lock, since locks are released when a commit is
-    /// appended, not when it is durable. A strong lock may follow many weak ones, so it depends on all commits so far.
+    /// Makes a lock's new holder depend on the commits that released the lock, which may not be durable yet: locks are
+    /// released as soon as a commit is appended. Releases of weak locks are not tracked, so the holder of a strong lock
+    /// depends on all commits so far.
     fn inherit_dependency(&self, backend: &Backend, tag: LockTag, mode: LockMode) {
         let slot = self.strong_slot(tag);
         let released =

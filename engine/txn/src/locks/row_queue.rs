@@ -18,28 +18,30 @@ pub struct TupleLock<'a> {
     backend: &'a Arc<Backend>,
     mode: LockMode,
     follows_updates: bool,
-    /// The arrival number, assigned at the first wait and retained across versions.
+    /// The number that orders this waiter by arrival. It is assigned at the first wait, and kept when the waiter moves
+    /// to a later version of the row.
     ticket: Option<u64>,
     held: Option<LockTag>,
 }
 
 impl<'a> TupleLock<'a> {
-    /// Creates a handle without joining the queue. With `follows_updates`, other backends may move it to a later
-    /// version of the row while it waits.
+    /// Creates a handle without joining the row's wait queue. With `follows_updates`, other backends may move this
+    /// waiter to a later version of the row while it waits.
     #[inline]
     pub fn new(txn: &'a Txn, mode: LockMode, follows_updates: bool) -> Self {
         let (locks, backend) = (txn.manager().locks(), txn.backend());
         Self { locks, backend, mode, follows_updates, ticket: None, held: None }
     }
 
-    /// Returns the tuple lock that is held, which makes this the first waiter for that version.
+    /// Returns the tag of the tuple lock that is held, if any. Its holder is first in the wait queue for that row
+    /// version.
     #[inline]
     pub fn held(&self) -> Option<LockTag> {
         self.held
     }
 
-    /// Waits until this is the first waiter for the version `tag`, which other transactions have locked, or for a later
-    /// version.
+    /// Waits until this backend is first in the wait queue for the row version `tag`, which other transactions have
+    /// locked, or in the queue for a later version of the row.
     ///
     /// # Errors
     /// Same as [`LockManager::acquire`].
@@ -60,8 +62,8 @@ impl<'a> TupleLock<'a> {
         Ok(())
     }
 
-    /// Releases the tuple lock after the transaction has locked the version `tag`. The waiters that this blocks are
-    /// moved to that version's queue.
+    /// Releases the tuple lock after the transaction has locked the row version `tag`. The waiters that conflict with
+    /// that row lock are moved to the wait queue for `tag`.
     #[inline]
     pub fn release_and_move_waiters(&mut self, tag: LockTag) {
         let mode = self.mode;
@@ -79,8 +81,9 @@ impl<'a> TupleLock<'a> {
         }
     }
 
-    /// Releases the held tuple lock, and moves `own` and the blocked waiters from its queue to the queue of `to`. Both
-    /// shards stay locked throughout, so a waiter is always visible in some queue.
+    /// Releases the held tuple lock, and moves the waiters whose modes pass `is_blocked` from its queue to the queue of
+    /// `to`. Also adds `caller_waiter` to that queue. Both shards stay locked throughout, so a waiter is always visible
+    /// in some queue.
     fn requeue(&mut self, to: LockTag, own: Option<Waiter>, is_blocked: impl Fn(LockMode) -> bool) {
         let from = self.held.take();
         let (mut target, mut source) = self.locks.shard_pair(to, from.unwrap_or(to));

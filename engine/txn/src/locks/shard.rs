@@ -25,7 +25,8 @@ struct Holder {
 pub(super) struct Waiter {
     pub(super) backend: Arc<Backend>,
     pub(super) mode: LockMode,
-    /// The arrival number. This field and the next are used only in row queues; see [`crate::TupleLock`].
+    /// The number that orders this waiter by arrival. Like `follows_updates`, it is used only in the wait queues for
+    /// rows; see [`crate::TupleLock`].
     pub(super) ticket: u64,
     pub(super) follows_updates: bool,
 }

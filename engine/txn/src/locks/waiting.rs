@@ -13,11 +13,11 @@ use crate::locks::manager::{Shard, shard_index};
 use crate::locks::{LockManager, LockMode, LockTag};
 use crate::xid::Xid;
 
-/// With at least this many waiting backends, a deadlock over rows is detected without waiting for the default
+/// The number of waiting backends at which deadlocks over rows are detected immediately, instead of after the default
 /// `deadlock_timeout`.
 const EAGER_DEADLOCK_CHECK_WAITERS: usize = 8;
 const DEFAULT_DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of waits to follow when looking for such a deadlock.
+/// The maximum number of waits to follow from one backend to the next, when checking early for a deadlock over rows.
 const MAX_CHAIN: usize = 24;
 
 /// A backend's current or most recent lock wait. It begins and ends under the lock of the tag's shard. Moving to a
@@ -29,7 +29,7 @@ pub(crate) struct LastWait {
     pub(super) since: Instant,
     /// Whether the wait appears to be part of a deadlock, so that the waiter should check immediately.
     pub(super) is_deadlock_suspected: bool,
-    /// Whether the deadlock check has run and found none.
+    /// Whether the deadlock check has already run for this wait, and found no deadlock.
     pub(super) is_deadlock_checked: bool,
     pub(super) is_over: bool,
 }
@@ -61,7 +61,7 @@ impl Backend {
 
 impl LockManager {
     /// Waits until the backend, which must be queued, is granted the lock. Checks for a deadlock immediately if
-    /// `is_stuck`.
+    /// `is_deadlock_suspected`.
     pub(super) fn wait(&self, backend: &Arc<Backend>, is_stuck: bool) -> PgResult<()> {
         backend.last_waiting_local_xid.store(backend.local_xid(), Ordering::Relaxed);
         backend.wait.lock().is_deadlock_suspected |= is_stuck;
@@ -86,8 +86,9 @@ impl LockManager {
         LockTag::TYPE_NAMES.iter().position(|name| *name == type_name).map(|at| &TOTALS[at])
     }
 
-    /// If the row waits starting at `start` lead into a cycle, returns the member whose `deadlock_timeout` would detect
-    /// it first. This locks one shard at a time, so it may be wrong; that member's own check decides.
+    /// Follows the chain of row waits from `start`. If it leads into a cycle, returns the backend in the cycle whose
+    /// `deadlock_timeout` would expire first. The result may be wrong, because only one shard is locked at a time, so
+    /// that backend must still run the full deadlock check.
     fn likely_victim(&self, start: &Arc<Backend>) -> Option<Arc<Backend>> {
         let mut chain = vec![start.clone()];
         while chain.len() < MAX_CHAIN {

@@ -26,8 +26,8 @@ pub struct RowVersion {
     pub next: Option<RowKey>,
 }
 
-/// The locks of one mode in one tile: the tile's relation file, first block and first slot, the mode, and the locked
-/// rows.
+/// A prepared transaction's row locks of one mode within one [`RowTile`] (a fixed group of row positions). The fields
+/// are the tile's relation file, first block and first slot, the lock mode, and a bitmap of the locked rows.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct LockedTile(u32, u32, u16, RowLockMode, Bitmap);
 
@@ -64,14 +64,14 @@ pub(super) fn list(
     Ok(list)
 }
 
-/// Whether a snapshot at `horizon` protects a version from pruning. Every locked row has such a version among its
-/// locked versions.
+/// Whether a snapshot at `horizon` keeps a row version from being pruned. For every locked row, this is true of at
+/// least one of its locked versions.
 fn is_protected_from_pruning(txns: &TxnManager, version: RowVersion, horizon: Lsn) -> PgResult<bool> {
     Ok(matches!(txns.state_blocking(version.xmin)?, XidState::Committed(_))
         && !matches!(txns.state_blocking(version.xmax)?, XidState::Committed(lsn) if lsn <= horizon))
 }
 
-/// Whether the record has a lock FOR KEY SHARE.
+/// Whether a prepared transaction's record contains a FOR KEY SHARE row lock.
 pub(super) fn has_key_share(record: &Record) -> bool {
     locked_tiles(record).any(|(_, _, mode)| mode == RowLockMode::KeyShare)
 }
@@ -109,7 +109,8 @@ pub(super) fn restore(
     Ok(())
 }
 
-/// Returns the row locks of a record, in either format.
+/// Returns the row locks in a prepared transaction's record, whether they are stored as individual rows (up to
+/// format 6) or as bitmaps.
 fn locked_tiles(record: &Record) -> impl Iterator<Item = (Tile, Bitmap, RowLockMode)> {
     let tile_of = |node, block, slot| Tile::locate(RowKey { node: RelNode(node), block, slot });
     let single = record.row_locks.iter().map(move |&(node, block, slot, mode)| {

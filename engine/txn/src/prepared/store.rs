@@ -29,10 +29,10 @@ pub(super) struct Record {
     pub(super) info: PreparedInfo,
     /// The IDs of the transaction and its subtransactions, in ascending order.
     pub(super) xids: Vec<Xid>,
-    /// Every transaction with a lower ID had aborted or committed durably when this one was prepared.
+    /// The ID below which every transaction had aborted or committed durably when this one was prepared.
     pub(super) xmin: Xid,
     pub(super) locks: Vec<(LockTag, LockMode)>,
-    /// The row locks, up to format 6: relation file, block, slot and mode.
+    /// The row locks as stored up to format 6: the relation file, block, slot and mode of each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) row_locks: Vec<(u32, u32, u16, RowLockMode)>,
     /// The row locks, in format 7 and later.

@@ -14,13 +14,13 @@ use crate::manager::Inner;
 use crate::table::XidState;
 use crate::xid::Xid;
 
-/// The capacity, in transaction IDs, that the list retains between transactions.
+/// The capacity, in transaction IDs, that a backend's list of row locks keeps allocated between transactions.
 const RETAINED_XID_CAPACITY: usize = 16;
-/// A shard with capacity for more tiles than this is shrunk when it is mostly empty.
+/// The capacity above which a shard of the row lock table is shrunk when it is mostly empty.
 const RETAINED_TILE_CAPACITY: usize = 64;
 
-/// The tiles in which a backend has locks, grouped by ascending transaction ID. A tile is listed once for each of its
-/// holders.
+/// The [`RowTile`]s (groups of row positions) in which a backend has row locks, grouped by ascending transaction ID. A
+/// tile is listed once for each transaction ID and lock mode that the backend holds in it.
 #[derive(Default)]
 pub(crate) struct OwnedTiles(Vec<(Xid, Vec<Tile>)>);
 
@@ -33,7 +33,8 @@ impl OwnedTiles {
         }
     }
 
-    /// Removes and returns the tiles of the highest transaction ID, if that is at least `first`.
+    /// Removes and returns the last entry, which lists where the highest transaction ID has row locks, if that ID is at
+    /// least `first`.
     #[inline]
     fn pop_from(&mut self, first: Xid) -> Option<(Xid, Vec<Tile>)> {
         let last = self.0.pop_if(|(xid, _)| *xid >= first)?;
@@ -45,8 +46,8 @@ impl OwnedTiles {
 }
 
 impl RowLocks {
-    /// Releases a backend's locks for transaction IDs from `first` on. The transaction table must already record their
-    /// end.
+    /// Releases the row locks that a backend holds under transaction ID `first` or any higher ID. The transaction table
+    /// must already record that these transactions have ended.
     pub(crate) fn release_from(&self, backend: &Backend, first: Xid, inner: &Inner) {
         loop {
             let Some((xid, tiles)) = backend.row_locks.lock().pop_from(first) else { return };
@@ -57,7 +58,8 @@ impl RowLocks {
         }
     }
 
-    /// Removes one of the holders that `xid` has in a tile.
+    /// Removes one of the lock bitmaps that `xid` has in a [`RowTile`] (a fixed group of row positions). There is one
+    /// bitmap per lock mode.
     fn release_in_tile(&self, tile: Tile, xid: Xid, state: Option<XidState>) {
         let mut shard = self.shard(tile);
         let Entry::Occupied(mut entry) = shard.entry(tile) else { unreachable!("a listed tile is locked") };
@@ -152,7 +154,7 @@ impl RowLocks {
         true
     }
 
-    /// Returns the tiles in which a backend has locks, sorted by table and block.
+    /// Returns the [`RowTile`]s (groups of row positions) in which a backend has row locks, sorted by table and block.
     pub(crate) fn tiles_locked_by(&self, backend: &Backend) -> Vec<Tile> {
         let mut tiles: Vec<Tile> =
             backend.row_locks.lock().0.iter().flat_map(|(_, tiles)| tiles).copied().collect();
@@ -164,7 +166,8 @@ impl RowLocks {
         tiles
     }
 
-    /// Returns the rows of a tile that a backend has locked in one mode.
+    /// Returns the rows within a [`RowTile`] (a fixed group of row positions) that a backend has locked in the given
+    /// mode.
     pub(crate) fn rows_locked_by(&self, backend: &Backend, tile: Tile, mode: RowLockMode) -> Bitmap {
         let mut rows = Bitmap::default();
         for holder in self.shard(tile).get(&tile).into_iter().flatten() {

@@ -17,19 +17,20 @@ pub(crate) struct Tile {
     first_slot: u16,
 }
 
-/// The position of one row within its tile's bitmap.
+/// The position of one row in the lock bitmap of its [`RowTile`] (a group of 4 slots on each of 64 blocks).
 #[derive(Clone, Copy)]
 pub(crate) struct TilePosition {
     word: usize,
     bit: u64,
 }
 
-/// A set of rows within a tile. It has one word per slot, with one bit per block.
+/// A set of rows within a [`RowTile`] (a group of 4 slots on each of 64 blocks). It has one word per slot, with one bit
+/// per block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Bitmap([u64; SLOTS as usize]);
 
 impl Tile {
-    /// Returns the tile of a row version, and its position in that tile.
+    /// Returns the group of row positions that contains a row version, and the row's position in that group's bitmap.
     #[inline]
     pub(crate) fn locate(key: RowKey) -> (Self, TilePosition) {
         // Slots count from 1.
@@ -39,12 +40,13 @@ impl Tile {
         (tile, TilePosition { word: word.into(), bit: 1 << bit })
     }
 
-    /// Returns the tile's first row position, from which [`Tile::locate`] yields the tile again.
+    /// Returns the first row position in this group, from which [`RowTile::containing_row`] yields the same group
+    /// again.
     pub(crate) fn first_row(self) -> RowKey {
         RowKey { node: self.node, block: self.first_block, slot: self.first_slot }
     }
 
-    /// Calls `visit` for each row version in a bitmap of this tile.
+    /// Calls `visit` for each row version whose bit is set in `rows`, a bitmap over this group of row positions.
     #[inline]
     pub(crate) fn for_each_row(self, rows: &Bitmap, mut visit: impl FnMut(RowKey)) {
         for word in 0..SLOTS {
@@ -57,7 +59,7 @@ impl Tile {
         }
     }
 
-    /// The row versions in a bitmap of this tile.
+    /// Returns the row versions whose bits are set in `rows`, a bitmap over this group of row positions.
     pub(crate) fn rows(self, rows: &Bitmap) -> Vec<RowKey> {
         let mut keys = Vec::new();
         self.for_each_row(rows, |key| keys.push(key));

@@ -18,8 +18,8 @@ use crate::xid::Xid;
 /// The maximum number of committed transactions that retain their own predicate locks. Older ones share one lock per
 /// table.
 const MAX_COMMITTED_READERS: usize = 512;
-/// The maximum number of committed writers that are tracked individually. Older ones are all treated like the worst
-/// case among them.
+/// The maximum number of committed writing transactions that are tracked individually. Older ones are merged into one
+/// summary, which conservatively gives each of them the earliest conflict out of any of them.
 const MAX_COMMITTED_WRITERS: usize = 100_000;
 /// The LSN that represents an event that has not happened.
 const NEVER: Lsn = Lsn::MAX;
@@ -28,13 +28,17 @@ const NEVER: Lsn = Lsn::MAX;
 pub(crate) struct ConflictGraph {
     open: BTreeMap<u64, OpenTxn>,
     by_xid: FxHashMap<Xid, u64>,
-    /// The committed transactions that still hold predicate locks, ordered by [`OpenTxn::position`].
+    /// The committed transactions that still hold predicate locks, ordered by commit LSN, or by snapshot LSN if they
+    /// wrote nothing.
     readers: BTreeMap<(Lsn, u64), Arc<SerializableTxn>>,
-    /// For each table, the last position at which it was read by a transaction evicted from `readers`.
+    /// A summary of the transactions evicted from `committed_readers`: for each table, the highest commit LSN (or
+    /// snapshot LSN, for a transaction that wrote nothing) among those that read it.
     old_readers: FxHashMap<TableId, Lsn>,
-    /// Maps the commit LSN of each committed writer to its earliest conflict out.
+    /// Maps the commit LSN of each committed writing transaction to the earliest commit LSN among the transactions that
+    /// overwrote data that it had read (its earliest conflict out).
     writers: BTreeMap<Lsn, Lsn>,
-    /// The last commit and the earliest conflict out among the transactions evicted from `writers`.
+    /// A summary of the transactions evicted from `committed_writers`: their last commit LSN, and the earliest commit
+    /// LSN among the transactions that overwrote data that they had read.
     old_writers: Option<(Lsn, Lsn)>,
     last_commit: Lsn,
     last_id: u64,
@@ -43,26 +47,30 @@ pub(crate) struct ConflictGraph {
 struct OpenTxn {
     serial: Arc<SerializableTxn>,
     xids: Vec<Xid>,
-    /// The earliest LSN that its commit can have, set once it can no longer be forced to abort.
+    /// The lowest LSN that the transaction's commit can have. It is set once the transaction has passed its pre-commit
+    /// check, and can no longer be forced to abort.
     min_commit_lsn: Lsn,
     /// Conflicts in: the open transactions that have read data that this one has overwritten.
     conflicts_in: BTreeSet<u64>,
     /// Conflicts out: the open transactions that have overwritten data that this one has read.
     conflicts_out: BTreeSet<u64>,
-    /// The latest position among the committed transactions with a conflict in.
+    /// The highest LSN in the serial order (commit LSN, or snapshot LSN if it wrote nothing) of any committed
+    /// transaction that read data that this one has overwritten.
     latest_conflict_in: Lsn,
-    /// The earliest commit among the committed transactions with a conflict out.
+    /// The lowest commit LSN of any committed transaction that overwrote data that this one has read.
     earliest_conflict_out: Lsn,
 }
 
 impl OpenTxn {
-    /// Returns the transaction's position in the serial order. Only a commit at or before this LSN can complete a cycle
-    /// back to it.
+    /// Returns the transaction's position in the serial order: its snapshot LSN if it is read-only, and otherwise
+    /// [`NEVER_LSN`], since it has not committed yet. Only a commit at or before this LSN can complete a cycle of
+    /// conflicts back to the transaction.
     fn position(&self) -> Lsn {
         if self.serial.options.read_only { self.serial.snapshot } else { NEVER }
     }
 
-    /// Whether this transaction can be the pivot for a read-only transaction with this snapshot.
+    /// Whether this transaction can be the pivot (the middle transaction of two consecutive read-write conflicts) for a
+    /// read-only transaction with this snapshot.
     fn may_be_pivot_for(&self, snapshot: Lsn) -> bool {
         !self.serial.options.read_only && self.serial.snapshot < snapshot
     }
@@ -112,8 +120,9 @@ impl ConflictGraph {
         }
     }
 
-    /// Records that `reader` does not see a change by `xid`. If `xid` is not open, `commit` returns its commit LSN, or
-    /// zero if that is too old to be known.
+    /// Records a read-write conflict: `reader` has encountered a change by `xid` that its snapshot does not see. If
+    /// `xid` is not an open transaction, `commit` is called to get its commit LSN, which is zero if it is too old to be
+    /// known.
     pub(super) fn record_conflict_out(
         &mut self,
         reader: &SerializableTxn,
@@ -149,7 +158,9 @@ impl ConflictGraph {
         Ok(())
     }
 
-    /// Returns the commit LSN and the earliest conflict out of a committed writer, if it may have been serializable.
+    /// Looks up a committed writing transaction by its commit LSN. Returns that LSN, and the earliest commit LSN among
+    /// the transactions that overwrote data that it had read. Returns `None` if the transaction was certainly not
+    /// serializable.
     fn committed_writer(&self, commit: Lsn, reader: &SerializableTxn) -> Option<(Lsn, Lsn)> {
         if commit == Lsn::ZERO {
             return Some((reader.snapshot.next(), Lsn::ZERO));
@@ -193,8 +204,8 @@ impl ConflictGraph {
         }
     }
 
-    /// Runs before a commit or PREPARE. Dooms each pivot for which this would be the first of the three transactions to
-    /// commit.
+    /// Checks for serialization failures before a commit or PREPARE. If this transaction would be the first to commit
+    /// among three that are linked by two read-write conflicts, the middle one (the pivot) is marked to abort.
     pub(super) fn pre_commit_check(&mut self, serial: &SerializableTxn, vdl: Lsn) -> PgResult<()> {
         serial.check_not_doomed("commit attempt")?;
         let Some(own) = self.open.get(&serial.id) else { return Ok(()) };
@@ -245,8 +256,8 @@ impl ConflictGraph {
         *serial.reads.lock() = PredicateLockSet::default();
     }
 
-    /// Runs after a transaction ends. Releases the read-only transactions that are now safe, and removes or summarizes
-    /// old commits.
+    /// Removes state that is no longer needed after a transaction has ended. Stops tracking the read-only transactions
+    /// whose snapshots are now safe, and removes or summarizes old commits.
     pub(super) fn clean_up(&mut self, vdl: Lsn) {
         let open = || self.open.values().map(|member| &member.serial);
         let writers = open().filter(|serial| !serial.options.read_only);
@@ -352,7 +363,8 @@ impl ConflictGraph {
     }
 }
 
-/// Whether `commit` exists and is early enough to complete a cycle, that is, at or before `position`.
+/// Whether `commit` has happened at or before `position`, another transaction's LSN in the serial order. Only such a
+/// commit can complete a cycle of conflicts back to that transaction.
 fn precedes(commit: Lsn, position: Lsn) -> bool {
     commit != NEVER && commit <= position
 }

@@ -8,7 +8,8 @@ use rustc_hash::FxHashMap;
 
 use crate::rowlocks::RowKey;
 
-/// A search with larger bounds or conditions locks its whole index, which limits the size of a lock.
+/// The maximum size of the bounds or conditions that a predicate lock on an index stores. A search with larger ones
+/// locks the whole index instead.
 const MAX_SEARCH_BYTES: usize = 4096;
 /// The slot number that represents a whole page. Row slots start at 1.
 const WHOLE_PAGE: u16 = 0;
@@ -188,7 +189,7 @@ impl RelationLocks {
             || self.tests.iter().any(|test| test(key))
     }
 
-    /// The last range that begins at or before a key.
+    /// Returns the last locked range that starts at or before `key`, or the last range of all if `key` is `None`.
     fn last_range(&self, key: Option<&[u8]>) -> Option<(&[u8], Option<&[u8]>)> {
         let (low, high) =
             self.ranges.range::<[u8], _>((Unbounded, key.map_or(Unbounded, Included))).next_back()?;
@@ -211,7 +212,7 @@ impl RelationLocks {
         }
     }
 
-    /// Merges a range with those that it touches.
+    /// Adds a locked key range, merging it with the ranges that it overlaps or touches.
     fn add_range(&mut self, mut low: Vec<u8>, mut high: Option<Vec<u8>>) {
         while let Some((start, end)) = self.last_range(high.as_deref())
             && end.is_none_or(|end| end >= &low[..])

@@ -17,7 +17,8 @@ use super::{block_for_xid, status_access_error, status_bits};
 use crate::manager::TxnManager;
 
 const KEY: RelKey = RelKey { node: TRANSACTION_STATUS_NODE, fork: Fork::Overflow };
-/// The number of completed status pages that are not truncated, so that a salvage can find the time of the last commit.
+/// The number of completed status pages that are not truncated, so that salvaging a damaged volume can still find the
+/// time of its last commit.
 const RETAINED_BLOCKS: BlockNo = 2;
 /// The maximum number of status pages that one call truncates.
 const TRUNCATE_BATCH_BLOCKS: BlockNo = 256;
@@ -98,7 +99,7 @@ fn read_summary(page: &Page, block: BlockNo) -> Option<Summary> {
     Some(Summary(page.item(slot)?.into()))
 }
 
-/// The first status block that has no summary.
+/// Returns the first transaction status block that has no summary yet.
 fn next_block(space: &Space, history: &Relation) -> PgResult<BlockNo> {
     let Some(last) = history.nblocks().checked_sub(1) else { return Ok(0) };
     let pin = space.pin(history, last)?;

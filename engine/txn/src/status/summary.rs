@@ -9,9 +9,11 @@ use redoubt_buffer::BlockNo;
 use super::{BITS_BYTES, COMMITTED, XIDS_PER_PAGE, is_committed};
 
 const BITMAP_BYTES: usize = BITS_BYTES / 2;
-/// The cache covers half a billion transactions. It takes 512 KiB if all have committed, and 64 MiB at worst.
+/// The number of status page summaries that the cache holds, which covers half a billion transactions. The cache takes
+/// 512 KiB if all of them have committed, and 64 MiB at worst.
 const CACHE_ENTRIES: usize = 16384;
-/// Building a summary costs as much as many accesses to its page, so it is built on only one in this many accesses.
+/// The number of accesses to a status page after which a summary of it is built. Building one costs as much as many
+/// accesses, so it is not done every time.
 const VISITS_PER_SUMMARY: u8 = 32;
 
 /// A run-length encoding of a status page: the ascending indexes (`u16`) at which the status switches between committed
@@ -60,7 +62,8 @@ struct Slot {
 struct Entry {
     block: BlockNo,
     summary: Summary,
-    /// Whether the page has been truncated. Until then, more of its transactions may commit.
+    /// Whether the summary is final, because its status page has been truncated. Until then, more of the page's
+    /// transactions may commit.
     is_final: bool,
 }
 

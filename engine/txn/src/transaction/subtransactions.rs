@@ -30,7 +30,8 @@ impl Txn {
         Ok(innermost.xid.expect("every level has a number now"))
     }
 
-    /// Returns the lowest spare ID, or else a newly assigned one.
+    /// Returns a transaction ID for a subtransaction: the lowest ID that an earlier subtransaction used only for row
+    /// locks, or else a newly assigned one.
     fn next_own_xid(&self, state: &mut State) -> PgResult<Xid> {
         if state.spare_xids > 0 {
             state.spare_xids -= 1;

@@ -330,8 +330,8 @@ fn acquiring_a_lock_depends_on_the_commit_that_released_it() {
     assert_eq!(c.backend().dependency_lsn(), lsn, "a strong lock after a weak one");
 }
 
-/// A row may be locked to protect other rows, such as a parent row for its children. A later locker must see those
-/// rows.
+/// Tests that a row lock's next holder sees the previous holder's commit. A row may be locked to protect other rows,
+/// such as a parent row for its children, and the next holder must see the changes to those rows.
 #[test]
 fn acquiring_a_row_lock_depends_on_the_commit_that_released_it() {
     let volume = MemVolume::new();

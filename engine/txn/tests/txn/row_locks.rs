@@ -61,8 +61,8 @@ fn a_lock_takes_a_few_bytes_whatever_the_rows_width() {
     }
 }
 
-/// The model is a list of locks for each open level. A waiter for a transaction ID must be woken when the lock is
-/// released.
+/// Compares the row locks of subtransactions with a model that has a list of locks for each open level. Also checks
+/// that a waiter for a transaction ID is woken when the lock is released.
 #[test]
 fn subtransactions_keep_and_release_exactly_their_locks() {
     let txns = open(&MemVolume::new());

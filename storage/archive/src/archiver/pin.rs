@@ -16,13 +16,14 @@ use redoubt_page::Lsn;
 use crate::ownership;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// If writes stall for this long and the pinned records could fill the log, the pin is released: the writes may be
-/// waiting for log space.
+/// If writes stall for this long and the pinned records could fill a storage node's log, the read floor is no longer
+/// held back, because the writes may be waiting for log space.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// If writes stall for this long the pin is always released, because a node's log may be smaller than this writer's
-/// settings indicate.
+/// If writes stall for this long, the read floor is no longer held back, however few records are pinned. A storage
+/// node's log may be smaller than this writer's settings indicate.
 const LONG_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// More than twice the log space that one record can take: six copies of a page, each with a block of padding.
+/// A generous bound on the log space that one record can take on the storage nodes. It is more than twice the size of
+/// six copies of a page, each with a block of padding.
 const LOG_BYTES_PER_RECORD: usize = 160 << 10;
 
 /// Holds the read floor at the end of the archived log until its last clone is dropped.
@@ -60,8 +61,8 @@ impl LogPin {
 
 struct PinLimits {
     limit_bytes: usize,
-    /// This many records cannot fill the log. Unlike `limit_bytes`, a record count also covers padding and the log of
-    /// earlier writers.
+    /// The largest number of pinned records that cannot fill a storage node's log. Unlike `max_pinned_bytes`, a record
+    /// count also covers padding and the log of earlier writers.
     max_safe_records: u64,
     /// The LSN range that this writer's recovery skipped.
     skipped_lsns: Range<u64>,

@@ -1,4 +1,4 @@
-//! An archive session: the archiver's work from one listing of the store until the next failure.
+//! An archive session: the archiver's work from the time that it lists the object store until the next failure.
 
 mod scrub;
 
@@ -25,8 +25,8 @@ use crate::point_in_time::{PgLsn, PointInTime, Time};
 use crate::retention::{ArchiveLimits, orphans};
 pub(super) use scrub::Scrub;
 
-/// Maintenance of the whole catalog runs at this interval, and whenever the archive has grown by a fixed fraction of
-/// its size limit.
+/// The longest time between two maintenance runs, which delete expired objects and start base backups. Maintenance also
+/// runs whenever the archive has grown by a fixed fraction of its size limit.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(60);
 const MAINTENANCE_RUNS_PER_LIMIT: u32 = 32;
 /// How many objects of a full base backup are read back before an incremental backup is based on it.
@@ -36,9 +36,10 @@ const MERGE_EVERY: u64 = 16;
 /// The maximum number of record batches in one log object. Each object costs several round trips, so objects grow while
 /// there is a backlog.
 const MAX_BATCHES_PER_OBJECT: usize = 4;
-/// Log objects keep growing only while an upload finishes within this time.
+/// The upload time up to which the archiver keeps increasing the size of log objects during a backlog.
 const FAST_UPLOAD_TIME: Duration = Duration::from_secs(1);
-/// The polling interval during a backlog, when throttled writes rarely wake the archiver.
+/// The archiver's polling interval while it has a backlog. It is short because throttled writes rarely wake the
+/// archiver.
 const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct ArchiveSession<'a> {
@@ -46,22 +47,22 @@ pub(super) struct ArchiveSession<'a> {
     folder: OwnedFolder,
     /// The end of the archived log.
     end: PointInTime,
-    /// The start of the restore window that extends to `end`.
+    /// The start of the restorable range that extends to `archived_end`.
     window_start: Option<PointInTime>,
     backup: Option<RunningBackup>,
     files: Option<ArchivedConfigFiles>,
-    /// The master key of all objects needed to restore the latest state, once the running base backup has finished.
+    /// The master key that encrypts all objects needed to restore the latest state. If a base backup is running, this
+    /// is true only once it has finished.
     key: Option<KeyId>,
     head: HeadUpdater,
-    /// The count of archived objects at which to check for objects to merge next.
+    /// The archiver next looks for log objects to merge when it has archived this many objects in total.
     merge_at: u64,
     unmergeable: BTreeSet<ObjectName>,
     /// How many record batches the next log object may contain.
     max_batches: usize,
     /// Whether the catalog includes the image objects that no manifest refers to.
     has_listed_orphans: bool,
-    /// When the log was last flushed. `last_maintenance` is the time of the last maintenance run and the archive's size
-    /// then.
+    /// When the log was last flushed to the archive.
     last_flush: Instant,
     last_maintenance: (Instant, u64),
     /// When the last heartbeat was sent.
@@ -259,7 +260,8 @@ impl<'a> ArchiveSession<'a> {
         Ok(now)
     }
 
-    /// Returns the latest clock reading that no unarchived clock jump precedes. Does not access the store.
+    /// Returns the current clock reading or, if a clock jump has not been archived yet, the reading at that jump. Does
+    /// not access the object store.
     fn last_safe_stamp(&self) -> Stamp {
         let now = self.worker.read_clock();
         self.worker.clock.borrow().next_pending_stamp().unwrap_or(now)
@@ -307,7 +309,7 @@ impl<'a> ArchiveSession<'a> {
         Ok(Some(all))
     }
 
-    /// Records a gap up to `vdl`, because the next records are no longer available anywhere.
+    /// Records a gap in the archived log up to `vdl`. Used when the next records are no longer available anywhere.
     fn skip_to(&mut self, vdl: Lsn) -> Result<()> {
         self.folder.put(ObjectName { upto: vdl, ..self.new_name(ObjectKind::Gap) }, &[])?;
         tracing::warn!(
@@ -319,7 +321,8 @@ impl<'a> ArchiveSession<'a> {
         Ok(())
     }
 
-    /// Performs at most one merge, so that new records are not delayed for long.
+    /// Merges small log objects if a merge is due. Performs at most one merge, so that new records are not delayed for
+    /// long.
     fn merge_log(&mut self) -> Result<()> {
         let count = self.worker.status.lock().archived_count;
         if count < self.merge_at {
@@ -351,7 +354,7 @@ impl<'a> ArchiveSession<'a> {
         Ok(())
     }
 
-    /// See [`ArchiveRequest::Renew`].
+    /// Archives the configuration files again, and starts a full base backup unless one is in progress.
     fn renew(&mut self) -> Result<()> {
         self.files = None;
         self.flush()?;
@@ -395,7 +398,7 @@ impl<'a> ArchiveSession<'a> {
     }
 
     /// Turns a read error into the default value, so that the caller falls back from an incremental to a full base
-    /// backup. Store errors from a bucket are passed on, because it may only be throttling.
+    /// backup. Errors from an S3 bucket are returned unchanged, because the bucket may only be throttling requests.
     fn default_if_unreadable<T: Default>(&self, read: Result<T>) -> Result<T> {
         read.or_else(|error| {
             if matches!(error, ArchiveError::Store { .. }) && self.folder.store.location.directory().is_none()

@@ -1,6 +1,7 @@
-//! The cache for a clone's reads from its origin. On a miss in both the buffer pool and the file cache, the page's
-//! whole part is fetched and unpacked into a slot of a temporary file. A reader never waits for a part that it does not
-//! need, unless the limit on concurrent loads is reached.
+//! The cache for a clone's reads from its origin, the point-in-time image of the source volume. On a miss in both the
+//! buffer pool and the file cache, the whole part (page range) that contains the page is fetched and unpacked into a
+//! slot of a temporary file. A reader never waits for a part that it does not need, unless the limit on concurrent
+//! loads is reached.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -23,16 +24,18 @@ use crate::name::ObjectName;
 
 const PART_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 const MIN_SLOTS: u64 = 16;
-/// The maximum number of parts loaded concurrently. Each load takes up to 20 MB of memory.
+/// The maximum number of page ranges loaded concurrently. Each load takes up to 20 MB of memory.
 const MAX_LOADS: usize = 8;
-/// How many further parts are prefetched once half of a part has been read, which indicates a scan.
+/// How many further page ranges are prefetched once half of a range has been read, which indicates a sequential scan.
 const READ_AHEAD_PARTS: u64 = 3;
-/// How long a failure to load a part is cached. Otherwise each page of a scan would wait for its own failed request.
+/// How long a failure to load a page range is cached. Otherwise each page of a scan would wait for its own failed
+/// request.
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(1);
 
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(1 << 30);
 
-/// A clone's origin, with a cache of unpacked parts in a temporary file.
+/// The point-in-time image that a clone reads its unchanged pages from, with a cache of unpacked pages in a temporary
+/// file.
 pub struct CachedOrigin(Arc<Cache>);
 
 struct Cache {
@@ -45,7 +48,8 @@ struct Cache {
 
 #[derive(Default)]
 struct SlotTable {
-    /// The cached parts. A slot is reused only when this table holds the last reference to its part.
+    /// The cached parts (page ranges), by number. A slot is reused only when this table holds the last reference to its
+    /// part.
     parts: FxHashMap<u64, Arc<CachedPart>>,
     clock: u64,
     load_count: usize,
@@ -56,14 +60,14 @@ struct CachedPart {
     slot: u64,
     used_at: AtomicU64,
     read_count: AtomicU64,
-    /// For each page of the part, whether it was ever written. The slot's other blocks hold stale data from a previous
-    /// part.
+    /// The result of loading the page range: for each page, whether it was ever written. The blocks of unwritten pages
+    /// hold stale data from the slot's previous use.
     loaded: OnceLock<std::result::Result<Vec<bool>, (ArchiveError, Instant)>>,
     is_failure_logged: AtomicBool,
 }
 
 impl CachedOrigin {
-    /// Opens the origin of a clone. Such an origin never advances.
+    /// Opens the origin of a clone. No further log is ever applied to such an origin.
     ///
     /// # Errors
     /// As [`Origin::open`].
@@ -149,7 +153,7 @@ impl Cache {
         Ok(page)
     }
 
-    /// Loads a part into its slot. The first caller does the work, and concurrent callers wait for it.
+    /// Loads a page range into its cache slot. The first caller does the work, and concurrent callers wait for it.
     fn load<'a>(&self, part: &'a CachedPart, number: u64) -> Result<&'a [bool]> {
         let loaded = part.loaded.get_or_init(|| {
             let mut table = self.table.lock();
@@ -176,8 +180,8 @@ impl Cache {
 }
 
 impl SlotTable {
-    /// Returns a part's entry, assigning it a slot if needed. The number of slots exceeds `slots` only if all were
-    /// pinned at the same time.
+    /// Returns the cache entry of a page range, assigning it a slot if needed. The number of slots exceeds `slots` only
+    /// if all were pinned at the same time.
     fn pin(&mut self, number: u64, slots: u64, failure_cache_time: Duration) -> Arc<CachedPart> {
         let count = self.parts.len() as u64;
         let new_slot = match self.parts.get(&number) {
@@ -197,7 +201,7 @@ impl SlotTable {
         part
     }
 
-    /// Evicts the least recently used unpinned part, and returns its slot.
+    /// Evicts the least recently used page range that is not pinned, and returns its slot.
     fn evict(&mut self) -> Option<u64> {
         let idle = self.parts.iter().filter(|(_, part)| Arc::strong_count(part) == 1);
         let number = *idle.min_by_key(|(_, part)| part.used_at.load(Relaxed))?.0;

@@ -1,7 +1,7 @@
-//! Heads. A head is an origin inside the archive, one per base backup, that the writer advances along the log. Its
-//! earlier indexes are kept as checkpoints, so a clone or backtrack reads only the log after the last checkpoint before
-//! its target. Nothing depends on a head unless a clone has a retention hold on it, so a head without one is removed at
-//! any sign of damage.
+//! Heads: copies of the archived log, sorted by page, that make clones and backtracks fast. Each base backup has a
+//! head, which is an [`Origin`] inside the archive to which the writer keeps applying the log. Its earlier indexes are
+//! kept as checkpoints, so a clone or backtrack reads only the log after the last checkpoint before its target. Nothing
+//! depends on a head unless a clone has a retention hold on it, so a head without one is removed at any sign of damage.
 
 use std::collections::BTreeSet;
 use std::thread::JoinHandle;
@@ -25,31 +25,38 @@ use crate::store::Store;
 
 const FOLDER: &str = "head";
 pub(crate) const KINDS: [ObjectKind; 3] = [ObjectKind::Index, ObjectKind::Images, ObjectKind::Changes];
-/// The minimum amount of new log, per part of the volume, before the head advances, regardless of the setting.
-/// Advancing may write one object per part.
+/// The minimum amount of new log, per page range of the volume, that is sorted into a head (the archive's copy of the
+/// log, sorted by page) at once. It applies regardless of the setting, because an update may write one object per page
+/// range.
 const LOG_BYTES_PER_PART: u64 = 16 << 10;
-/// The minimum amount of new log per changed part when the archive is in a bucket, where requests cost money.
+/// In an S3 bucket, the minimum amount of new log per changed page range before a head (the archive's copy of the log,
+/// sorted by page) is updated. Requests to a bucket cost money.
 const LOG_BYTES_PER_PART_IN_BUCKET: u64 = 256 << 10;
-/// While sessions are throttled, the head advances only when it lags by this multiple of the setting.
+/// While writes are throttled, a head (the archive's copy of the log, sorted by page) is updated only when it lags by
+/// this multiple of `redoubt.archive_head_lag`.
 const THROTTLED_LAG_FACTOR: u64 = 16;
-/// Checkpoints are thinned out when all heads together exceed the archive's size limit divided by this.
+/// The archive's size limit divided by this is the size budget for all heads (copies of the log, sorted by page). Above
+/// the budget, some of their checkpoints are deleted.
 const HEAD_BUDGET_DIVISOR: u64 = 4;
-/// The total size of the heads is checked after this many checkpoints.
+/// The number of checkpoints between two checks of the total size of the heads (copies of the log, sorted by page).
 const CHECKPOINTS_PER_SIZE_CHECK: usize = 8;
-/// The approximate compression ratio of the log in the store.
+/// The approximate compression ratio of archived log objects.
 const COMPRESSION_RATIO: u64 = 4;
 
-/// Serialises head updates, because one may outlive the archive session that started it.
+/// Serialises the threads that update heads (copies of the log, sorted by page). An old thread may outlive the archive
+/// session that started it.
 static UPDATE_LOCK: Mutex<()> = Mutex::new(());
-/// Gives the thread that advances a head about a tenth of a busy core.
+/// The `nice` increment for the thread that sorts the archived log by page. It gives the thread about a tenth of a busy
+/// core.
 const NICE_INCREMENT: i32 = 10;
 
-/// Returns the location of the head for a base backup or a hold.
+/// Returns the location of a base backup's head (the later log, sorted by page). `base` may also be a retention hold on
+/// the backup.
 pub(crate) fn location(archive: &Location, base: &ObjectName) -> Location {
     archive.join(FOLDER).join(&format!("{:016X}-{}-{}", base.after.get(), base.epoch, base.serial))
 }
 
-/// Reads every object of every head, and returns the errors.
+/// Reads every object of every head (a copy of the log, sorted by page), and returns the errors.
 pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     let mut errors = Vec::new();
     for head in heads(archive)? {
@@ -64,24 +71,26 @@ pub(crate) fn verify(archive: &Store) -> Result<Vec<ArchiveError>> {
     Ok(errors)
 }
 
-/// Deletes all heads except those of the given base backups.
+/// Deletes all heads (copies of the log, sorted by page) except those of the given base backups.
 pub(crate) fn remove_all_except(archive: &Store, bases: &[ObjectName]) -> Result<()> {
     let is_kept = |head: &&Store| bases.iter().any(|base| location(&archive.location, base) == head.location);
     heads(archive)?.iter().filter(|head| !is_kept(head)).try_for_each(|head| prune(archive, head, |_| false))
 }
 
-/// Schedules head updates for the archiver. They run on a separate thread, so that they never delay archiving of the
-/// log.
+/// Schedules the updates of heads, which are copies of the archived log sorted by page. The updates run on a separate
+/// thread, so that they never delay archiving of the log.
 pub(crate) struct HeadUpdater {
     archive: Location,
     commit_time: CommitTime,
     /// The amount of log archived since the last update started.
     behind_bytes: u64,
-    /// The parts changed by that log. Tracked only when the archive is in a bucket.
+    /// The parts (page ranges) changed by the log archived since the last update started. Tracked only when the archive
+    /// is in a bucket.
     changed_parts: BTreeSet<u64>,
-    /// The base backups that should have heads, as of the last update.
+    /// The base backups for which the log is sorted by page, as of the last update.
     bases: Option<Vec<ObjectName>>,
-    /// Pairs of a base backup and a damaged object in its head. The next update first removes these heads.
+    /// The damaged objects found in heads (copies of the log, sorted by page), each paired with its head's base backup.
+    /// The next update first removes these heads.
     damaged: Vec<(ObjectName, ObjectName)>,
     update_thread: Option<JoinHandle<()>>,
 }
@@ -111,7 +120,8 @@ impl HeadUpdater {
         self.damaged.push((base, object));
     }
 
-    /// Starts a head update if one is due. The end of the archive must be restorable.
+    /// Starts a thread that sorts newly archived log by page, if that is due. The end of the archive must be
+    /// restorable.
     pub(crate) fn poll(&mut self, limits: &ArchiveLimits, catalog: &Catalog, are_writers_waiting: bool) {
         if self.update_thread.as_ref().is_some_and(|moving| !moving.is_finished()) {
             return;
@@ -156,8 +166,8 @@ impl HeadUpdater {
     }
 }
 
-/// Lowers this thread's priority below that of sessions and the archiver. The thread, and those that it starts, must
-/// not take any of their locks.
+/// Lowers this thread's priority below that of sessions and the archiver. To avoid priority inversion, this thread and
+/// those that it starts must not take locks that sessions or the archiver use.
 fn lower_priority() {
     // On Linux, niceness is per thread. If the call fails, the work just runs at normal priority.
     let _ = rustix::process::nice(NICE_INCREMENT);
@@ -167,7 +177,7 @@ struct HeadUpdate {
     bases: Vec<ObjectName>,
     damaged: Vec<(ObjectName, ObjectName)>,
     commit_time: CommitTime,
-    /// The head is not advanced if the stored size of the new log is less than this.
+    /// The minimum stored size of new log that makes this update worthwhile. With less, the log is not applied.
     min_log_bytes: u64,
     budget_bytes: u64,
     is_size_check_due: bool,
@@ -237,7 +247,8 @@ impl HeadUpdate {
         head.checkpoint().map(drop)
     }
 
-    /// Deletes every second checkpoint if the heads exceed their size budget. The newest checkpoint is kept.
+    /// Deletes every second checkpoint if the heads (copies of the log, sorted by page) exceed their size budget. The
+    /// newest checkpoint is kept.
     fn thin_checkpoints(&self, archive: &Store, newest: &Location) -> Result<()> {
         let heads = heads(archive)?;
         if heads.iter().map(|head| Ok(head.list_kinds(&KINDS)?.bytes())).sum::<Result<u64>>()?
@@ -251,8 +262,8 @@ impl HeadUpdate {
     }
 }
 
-/// Whether removing a head would delete a damaged object, or a checkpoint that needs it. Objects under a clone's
-/// retention hold are never deleted.
+/// Whether removing a base backup's head (the later log, sorted by page) would get rid of a damaged object, or of a
+/// checkpoint that needs the object. Objects under a clone's retention hold are never deleted.
 fn is_replaceable(archive: &Store, base: &ObjectName, object: &ObjectName) -> Result<bool> {
     let Some(head) = Store::open_if_exists(location(&archive.location, base))? else { return Ok(false) };
     let Some(held) = held_objects(archive, &head)? else { return Ok(false) };
@@ -267,15 +278,15 @@ fn is_replaceable(archive: &Store, base: &ObjectName, object: &ObjectName) -> Re
     Ok(false)
 }
 
-/// Opens all heads. Format 3 had a single head directly in the folder; its subfolders are treated as heads without a
-/// base backup.
+/// Opens all heads (copies of the log, sorted by page) of an archive. Format 3 had a single head directly in the
+/// folder; its subfolders are treated as heads without a base backup.
 fn heads(archive: &Store) -> Result<Vec<Store>> {
     let (folders, all) = (archive.folders(FOLDER)?, archive.location.join(FOLDER));
     Ok(folders.iter().filter_map(|folder| Store::open(all.join(folder)).ok()).collect())
 }
 
-/// Deletes everything in a head except the checkpoints for which `keep` returns true, given their position counted from
-/// the newest. README, rule 14, explains the order of deletion.
+/// Deletes everything in the folder `head` except the checkpoints for which `keep` returns true, given their position
+/// counted from the newest. README, rule 14, explains the order of deletion.
 fn prune(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<()> {
     if held_objects(archive, head)?.is_none() {
         return Ok(());
@@ -309,8 +320,8 @@ fn prune(archive: &Store, head: &Store, keep: impl Fn(usize) -> bool) -> Result<
     }
 }
 
-/// Returns the objects read by the clones that have a hold on this head, or `None` if a clone may read any of its
-/// objects.
+/// Returns the objects in the folder `head` that clones with a retention hold on it read, or `None` if a clone may read
+/// any of its objects.
 fn held_objects(archive: &Store, head: &Store) -> Result<Option<Vec<ObjectName>>> {
     let holds = holds::expire(archive)?;
     let on_head = holds.iter().filter(|hold| location(&archive.location, hold) == head.location);

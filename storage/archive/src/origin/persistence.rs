@@ -12,9 +12,10 @@ use crate::name::{ObjectKind, ObjectName};
 use crate::parallel::parallel_map;
 use crate::point_in_time::Time;
 
-/// When a part has this many objects, its newest change objects are merged.
+/// When a page range is stored in this many objects, its newest change objects are merged.
 const MAX_OBJECTS: usize = 16;
-/// When a part's changes reach this size, they are applied to its page images, which are no larger.
+/// When the stored log records of a page range reach this size, they are applied to its page images, which take no more
+/// space.
 const MAX_CHANGES_BYTES: u64 = PART_PAGES * PAGE_BYTES as u64;
 
 impl Origin {
@@ -37,8 +38,8 @@ impl Origin {
         self.store.delete(&all.names().copied().filter(|name| !is_needed(name)).collect::<Vec<_>>())
     }
 
-    /// Saves the origin without deleting old objects. Returns the name of the new index, whose `serial` is the time of
-    /// the last commit or time mark.
+    /// Saves the origin without deleting old objects. Returns the name of the new index. The name's `serial` field
+    /// holds the time of the last change.
     pub(super) fn checkpoint(&self) -> Result<ObjectName> {
         let (mut index, lsn, changed) = {
             let state = self.state.lock();
@@ -68,8 +69,8 @@ impl Origin {
         Ok(name)
     }
 
-    /// Saves a part's unsaved records, and returns its new list of objects. The `serial` of a new object is the size of
-    /// its content.
+    /// Saves the unsaved log records of a page range, and returns the range's new list of objects. The `serial` in a
+    /// new object's name is the size of its content.
     fn save_part(&self, name: ObjectName, mut objects: Vec<ObjectName>) -> Result<Vec<ObjectName>> {
         let (mut kind, mut content) = (ObjectKind::Changes, self.state.lock().unsaved[&name.part].clone());
         let changes = objects.iter().filter(|object| object.kind == ObjectKind::Changes);

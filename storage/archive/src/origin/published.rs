@@ -1,6 +1,6 @@
-//! Published origins, which several machines read on demand. The origin's index, and the objects built from the log
-//! after the checkpoint, are stored in the archive next to its retention hold. Each instance copies only the index. See
-//! README, rule 14.
+//! Published origins: point-in-time images of a volume that several machines read on demand. The origin's index, and
+//! the objects built from the log after the checkpoint, are stored in the archive next to its retention hold. Each
+//! instance copies only the index. See README, rule 14.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,11 +19,12 @@ use crate::store::Store;
 
 const FOLDER: &str = "origins";
 
-/// The information that the index of a published origin stores about its publication.
+/// Describes how an origin (a clone's point-in-time image) is stored in the archive for several machines to read.
+/// Stored in the origin's index.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PublishedOrigin {
     held: HoldRef,
-    /// The objects that belong to neither the base backup nor the head.
+    /// The objects that were written for this origin alone, rather than shared with a base backup or its sorted log.
     own: BTreeSet<ObjectName>,
 }
 
@@ -39,11 +40,12 @@ impl PublishedOrigin {
 }
 
 impl Origin {
-    /// Makes a new on-demand origin readable by other machines; does nothing for other origins. Its retention hold is
-    /// confirmed for `clone`, and from then on only [`HoldRef::release`] ends it, whatever happens to `directory`.
+    /// Makes a new origin that reads the archive on demand available to other machines; does nothing for other origins.
+    /// Its retention hold is made permanent for `clone`. From then on only [`HoldRef::release`] ends the hold, whatever
+    /// happens to `directory`.
     ///
     /// # Errors
-    /// When a store fails, or the hold no longer exists.
+    /// When an object store fails, or the hold no longer exists.
     pub fn publish(&self, directory: &Path, clone: &str) -> Result<Option<HoldRef>> {
         let mut index = self.state.lock().index.clone();
         let Some(held) = index.held.take() else { return Ok(None) };
@@ -67,11 +69,11 @@ impl Origin {
         Ok(Some(held))
     }
 
-    /// If the origin in a directory is a published one, checks that the archive still has its retention hold and all
-    /// its objects.
+    /// If the origin in a directory is shared through the archive, checks that the archive still has its retention hold
+    /// and all its objects.
     ///
     /// # Errors
-    /// When something is missing, or the store fails.
+    /// When something is missing, or the object store fails.
     pub fn check_published(directory: &Path) -> Result<()> {
         let (index, _) = OriginIndex::newest(&Store::open(directory.to_owned().into())?)?;
         let Some(published) = &index.published else { return Ok(()) };
@@ -88,10 +90,10 @@ impl Origin {
 }
 
 impl HoldRef {
-    /// Creates an origin in a new directory that reads from the origin published with this hold.
+    /// Sets up a new directory to read the clone's origin that is stored in the archive under this retention hold.
     ///
     /// # Errors
-    /// When a store fails, or the published origin no longer exists.
+    /// When an object store fails, or that origin no longer exists.
     pub fn attach(&self, directory: &Path) -> Result<()> {
         let folder = Store::open(location(&self.store()?, &self.hold))?;
         OriginIndex::newest(&folder)?;
@@ -100,8 +102,9 @@ impl HoldRef {
         folder.link_or_copy(&names, &Store::create(directory.to_owned().into())?)
     }
 
-    /// Whether a directory holds an origin attached to this hold, with a readable index. A complete local origin also
-    /// counts: release 0.4.0 creates that instead, and its instance keeps reading it across an upgrade.
+    /// Whether a directory has been set up to read the origin stored under this retention hold, and its index is
+    /// readable. A complete local origin also counts, because release 0.4.0 creates one instead, and its instance keeps
+    /// reading it across an upgrade.
     pub fn is_attached(&self, directory: &Path) -> bool {
         let index = Store::open(directory.to_owned().into()).and_then(|store| OriginIndex::newest(&store));
         index.is_ok_and(|(index, _)| {
@@ -110,13 +113,13 @@ impl HoldRef {
     }
 }
 
-/// Returns the objects that a hold's clone reads, or `None` if it has not published an index that this process can
-/// read.
+/// Returns the objects that the clone with this retention hold reads, or `None` if the clone has not stored an index in
+/// the archive that this process can read.
 pub(super) fn objects(archive: &Store, hold: &ObjectName) -> Option<Vec<ObjectName>> {
     Some(read_index(archive, hold).ok()??.objects().collect())
 }
 
-/// Reads every object of a hold's published origin, if it has one, and returns the errors.
+/// Reads every object that a clone has stored in the archive under this retention hold, and returns the errors.
 pub(crate) fn verify(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveError>> {
     let Some(index) = read_index(archive, hold)? else { return Ok(Vec::new()) };
     let Some(published) = &index.published else { return Ok(Vec::new()) };
@@ -124,7 +127,7 @@ pub(crate) fn verify(archive: &Store, hold: &ObjectName) -> Result<Vec<ArchiveEr
     Ok(parallel_map(&objects, |name| source.get(name).map(drop)).filter_map(Result::err).collect())
 }
 
-/// Deletes the objects that were published with a hold, starting with the index.
+/// Deletes the objects that a clone has stored in the archive under this retention hold, starting with the index.
 pub(crate) fn remove(archive: &Store, hold: &ObjectName) -> Result<()> {
     let Some(folder) = Store::open_if_exists(location(archive, hold))? else { return Ok(()) };
     for kind in head::KINDS {

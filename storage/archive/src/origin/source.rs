@@ -1,4 +1,4 @@
-//! Reads an origin's objects directly from the archive and its head, without copying them first.
+//! Reads an origin's objects directly from the archive, without copying them first.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,14 +17,16 @@ use crate::point_in_time::Time;
 use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
 use crate::store::Store;
 
-/// The file that names an on-demand clone's retention hold. It is written before the hold, and long before the index.
+/// The file that names the retention hold of a clone that reads the archive on demand. It is written before the hold is
+/// created, so that the hold of an unfinished clone can be released.
 pub(super) const HOLD_FILE: &str = "hold";
 
-/// The remote stores from which an origin reads its objects: an archive, and the head of one of its base backups.
+/// The remote stores from which an origin reads its objects: an archive, and the head of one of its base backups (the
+/// later log, sorted by page).
 pub(super) struct OriginSource {
     archive: Store,
     head: Option<Store>,
-    /// A published origin's folder, and the objects stored in it.
+    /// If the origin is shared through the archive, its folder there and the objects stored in that folder.
     own: Option<(Store, BTreeSet<ObjectName>)>,
 }
 
@@ -36,7 +38,7 @@ pub struct HoldRef {
 }
 
 impl HoldRef {
-    /// As [`crate::RetentionHold::time`].
+    /// Returns when the retention hold was created, which also identifies it.
     pub fn time(&self) -> Time {
         self.hold.time
     }
@@ -71,7 +73,7 @@ impl OriginSource {
         Self { own: folder.map(|folder| (folder, objects.clone())), ..self }
     }
 
-    /// Returns the head's last checkpoint that contains no record or commit beyond the plan's target.
+    /// Returns the last checkpoint of the sorted log that contains no record or commit beyond the plan's target.
     pub(super) fn checkpoint(&self, plan: &RestorePlan) -> Option<(OriginIndex, Lsn)> {
         let head = self.head.as_ref()?;
         let is_before = |name: &&ObjectName| !plan.excludes(name.upto, Some(Time(name.serial.cast_signed())));
@@ -84,7 +86,7 @@ impl OriginSource {
             .filter(|(index, _)| index.base == Some(plan.base()))
     }
 
-    /// Whether the head has all of a checkpoint's objects.
+    /// Whether all objects that a checkpoint needs from the sorted log (the head) exist.
     pub(super) fn has_all_objects(&self, index: &OriginIndex) -> bool {
         let listed = self.head().list_kinds(&[ObjectKind::Images, ObjectKind::Changes]);
         listed.is_ok_and(|listed| {
@@ -125,8 +127,8 @@ impl OriginSource {
         self.archive.link_or_copy(&of_base, to)
     }
 
-    /// Returns the head's store. If there is no head, returns the archive, so that the head's objects are reported as
-    /// missing from it.
+    /// Returns the store of the head (the log, sorted by page). If there is no head, returns the archive, so that the
+    /// head's objects are reported as missing from it.
     fn head(&self) -> &Store {
         self.head.as_ref().unwrap_or(&self.archive)
     }

@@ -10,11 +10,11 @@ use crate::parallel::parallel_map;
 use crate::restore::{Archive, CommitTime, Progress, RestorePlan};
 
 impl Origin {
-    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries without the head, and then with
-    /// older base backups.
+    /// Like [`Origin::create`], but also reads every object. If one is damaged, retries from the base backup and the
+    /// plain log instead of the sorted log, and then with older base backups.
     ///
     /// # Errors
-    /// When a store fails, or the target cannot be reached with undamaged objects.
+    /// When an object store fails, or the target cannot be reached with undamaged objects.
     pub fn create_verified(
         archive: &Archive,
         plan: &RestorePlan,
@@ -32,8 +32,8 @@ impl Origin {
         )
     }
 
-    /// Creates an origin that passes `check`. If an object is damaged, retries without the head, and then with older
-    /// base backups.
+    /// Creates an origin that passes `check`. If an object is damaged, retries from the base backup and the plain log
+    /// instead of the sorted log, and then with older base backups.
     pub(super) fn create_checked(
         archive: &Archive,
         mut plan: RestorePlan,
@@ -61,7 +61,7 @@ impl Origin {
         }
     }
 
-    /// Reads every object. The origin may advance concurrently.
+    /// Reads every object of the origin. Log may be applied to the origin concurrently.
     ///
     /// # Errors
     /// When an object is damaged or missing.

@@ -13,11 +13,13 @@ use crate::store::Store;
 const KINDS: [ObjectKind; 2] = [ObjectKind::Log, ObjectKind::Times];
 /// The number of objects that one list request to a bucket returns.
 const LIST_PAGE_OBJECTS: usize = 1000;
-/// A new listing is saved when it would be longer by one part in this many, or by `LIST_PAGE_OBJECTS`.
+/// A new listing is saved when the number of unlisted objects reaches the size of the saved listing divided by this, or
+/// `OBJECTS_PER_LIST_REQUEST`.
 const GROWTH_DIVISOR: usize = 8;
 const MIN_NEW_OBJECTS: usize = 4;
 
-/// Returns the catalog, without old orphaned images, and the name `saved` if that listing could be read.
+/// Builds the catalog from the saved listing and the newer objects in the store. Old orphaned images are not included.
+/// Also returns `saved` if that listing could be read.
 pub(crate) fn list(store: &Store, saved: Option<ObjectName>) -> Result<(Catalog, Option<ObjectName>)> {
     let mut catalog = store.list_by_manifests()?;
     let read = |name: ObjectName| Some((name, store.get_json::<Vec<(ObjectName, u64)>>(&name).ok()?));
@@ -30,7 +32,7 @@ pub(crate) fn list(store: &Store, saved: Option<ObjectName>) -> Result<(Catalog,
 }
 
 impl OwnedFolder {
-    /// Saves a new listing if one is due. Its epoch and serial number are taken from `name`.
+    /// Saves a new list of the older log objects if one is due. Its epoch and serial number are taken from `name`.
     pub(crate) fn save_listing(&mut self, name: ObjectName) -> Result<()> {
         let Some(end) = merge::settled_end(&self.catalog).filter(|_| self.garbage.is_empty()) else {
             return Ok(());

@@ -9,9 +9,9 @@ use rustix::fs::{Advice, fadvise};
 use super::Store;
 
 impl Store {
-    /// Makes the store drop its files from the page cache after use. Meant for the writer's background work, whose
-    /// objects would displace the file cache and the nodes' deltas. Clones and standbys reread their objects, and need
-    /// the page cache.
+    /// Makes the store drop its files from the kernel's page cache after use. Meant for the writer's background work,
+    /// whose objects would otherwise push out the file cache and the storage nodes' delta files. Clones and standbys
+    /// reread their objects, and need the page cache.
     pub(crate) fn uncached(self) -> Self {
         Self { is_uncached: true, ..self }
     }

@@ -22,7 +22,7 @@ use crate::membership::{self, MembershipDriver};
 use crate::metadata::{MetadataStore, VolumeRecord};
 use crate::transport::Transport;
 
-/// If recovery takes longer than this, reads are allowed to begin early.
+/// How long recovery must have run before page reads are allowed without waiting for it to finish.
 const EARLY_READS_AFTER: Duration = Duration::from_secs(4);
 /// How long recovery waits without progress before it reports the volume as unavailable.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +70,8 @@ impl Recovery {
         })
     }
 
-    /// Runs until the volume is open. With `has_early_reads`, a slow recovery returns as soon as pages can be read.
+    /// Runs the recovery until the volume is open. With `reads_early`, a slow recovery returns as soon as pages can be
+    /// read.
     pub(super) fn run(&mut self, changes: &MembershipDriver, reads_early: bool) -> Result<(), OpenError> {
         let begun = Instant::now();
         while !self.machine.is_readable() {
@@ -196,8 +197,8 @@ impl Recovery {
 }
 
 impl VolumeCore {
-    /// Handles the messages that concern reads while recovery continues. Returns whether the recovery does not need the
-    /// message.
+    /// Handles a message that concerns page reads while recovery continues in the background. Returns true if the
+    /// message is consumed, and false if it must be passed on to the recovery.
     pub(super) fn handle_during_recovery(&self, message: &Message) -> bool {
         if let Message::Status(status) = message {
             let writing = self.write_state.lock();

@@ -137,7 +137,8 @@ fn blocks_to_try(storage: &CrashSimStorage) -> Vec<(String, usize)> {
     chosen
 }
 
-/// In this test the files contain images, deltas, chunk indexes, and leftovers of earlier generations.
+/// Tests the loss of single blocks once the files contain page images, deltas, chunk indexes, and leftovers of earlier
+/// log generations.
 #[test]
 fn no_single_bad_block_loses_a_commit_after_log_wraparound() {
     for copies in [Copies::Six, Copies::Three] {

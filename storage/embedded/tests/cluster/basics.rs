@@ -59,7 +59,7 @@ fn small_reservations_do_not_wait_for_an_append() {
     cluster.shutdown().expect("a clean end");
 }
 
-/// A transaction is several mini-transactions and one wait, and costs one write of the log.
+/// A transaction that appends several mini-transactions and waits only once causes a single write of the log.
 #[test]
 fn unawaited_records_are_written_with_the_next_awaited_one() {
     const TRANSACTIONS: u64 = 200;

@@ -9,7 +9,8 @@ use redoubt_protocol::Copies;
 
 use crate::model::{Model, small_options};
 
-/// Enough groups that six copies of their states would fill more than half a chunk.
+/// The number of protection groups. It is so large that six copies of their states would fill more than half a log
+/// chunk.
 const GROUPS: u64 = 300;
 
 #[test]

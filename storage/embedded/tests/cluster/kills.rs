@@ -91,7 +91,8 @@ fn kills_during_log_wraparound_lose_nothing() {
     }
 }
 
-/// Records that fill their pages are turned into images directly from memory, before their chunk is coalesced.
+/// Tests kills during a bulk load. Records that fill their pages are then turned into images directly from memory,
+/// before their log chunk is coalesced.
 #[test]
 fn kills_during_a_bulk_load_lose_nothing() {
     for seed in 200..208 {

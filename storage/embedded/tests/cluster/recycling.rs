@@ -8,7 +8,7 @@ use crate::kills::SeededRng;
 use crate::model::{Model, small_options};
 use crate::storage_size;
 
-/// Appends until the ring has wrapped around several times.
+/// Appends until the node's circular log has wrapped around several times.
 fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut SeededRng, count: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..count {

@@ -15,16 +15,16 @@ use crate::counting::CountingStorage;
 use crate::model::{Model, small_options};
 
 const CHUNK_BYTES: usize = 1 << 20;
-/// A chunk ends in a footer of this length.
+/// The size of a disk sector, which is also the length of the footer at the end of a log chunk.
 const SECTOR_BYTES: usize = 512;
 /// The page that every mini-transaction changes.
 const BUSY_PAGE: PageId = PageId::new(0);
-/// The number of chunks that hold enough records of the busy page to trigger an image.
+/// The number of log chunks that hold enough records of the constantly changed page to trigger writing an image of it.
 const CHUNKS_PER_IMAGE: u64 = 6;
 /// The timeout after which a test fails. Indexing normally takes milliseconds.
 const INDEXING_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most that startup reads of a full chunk: its beginning, its first block if that is longer, its footer, and its
-/// summary, which is mostly the Bloom filter.
+/// The maximum number of bytes that startup reads of a full log chunk: its beginning, its first block if that is
+/// longer, its footer, and its summary, which is mostly the Bloom filter.
 const MAX_READ_PER_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
 
 /// Returns options under which `coalesce_threshold_chunks` chunks may fill up before they are coalesced into images.
@@ -83,7 +83,7 @@ struct StartupCost {
     log_bytes: u64,
     /// Bytes read from page files during startup.
     page_bytes: u64,
-    /// Bytes of the log that one node reads to serve the first read of the busy page.
+    /// The bytes of the log that one node reads to serve the first read of the constantly changed page.
     busy_page_bytes: u64,
 }
 
@@ -186,7 +186,8 @@ fn newer_superblock(file: &[u8]) -> &[u8] {
     file.chunks(8192).take(2).max_by_key(|block| read_le_integer(&block[24..32])).expect("two")
 }
 
-/// Returns the total size of a page file's superblocks, and of the table and journal that the newer one refers to.
+/// Returns the total size of a page file's two superblocks, and of the table and journal that the newer superblock
+/// refers to.
 fn store_metadata_bytes(file: &[u8]) -> u64 {
     let newer = newer_superblock(file);
     assert!(read_le_integer(&newer[12..16]) > 0, "there is a tree");

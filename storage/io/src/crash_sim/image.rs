@@ -15,7 +15,7 @@ pub(super) struct SimulatedFile {
     name: String,
     len_bytes: u64,
     durable_len_bytes: u64,
-    /// The contents that reads return.
+    /// The file contents that reads return.
     current: Vec<u8>,
     /// The contents that are guaranteed to be on the medium.
     durable: Vec<u8>,
@@ -207,7 +207,7 @@ enum LossMode {
     PrefixKept,
     /// Each sector independently keeps one of its versions.
     Mixed,
-    /// Like `Mixed`, but a sector may also be torn internally.
+    /// Each sector independently keeps one of its versions, or is torn between two of them.
     Torn,
 }
 

@@ -25,7 +25,8 @@ struct GlommioFileInner {
     cached: BufferedFile,
     /// The handle for direct I/O. Only logs have one.
     direct: Option<DmaFile>,
-    /// Serialises flushes, for the reason given in `FileCore`.
+    /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
+    /// its writes were lost.
     flush_lock: Semaphore,
     /// The thread pool for growing the file, which can be slow.
     threads: Arc<IoThreadPool>,

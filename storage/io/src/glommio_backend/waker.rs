@@ -30,7 +30,7 @@ thread_local! {
 /// The waker given to the executor's single future.
 #[derive(Default)]
 struct TaskWaker {
-    /// Set by a wake-up, and cleared by the next poll.
+    /// Whether the future has been woken since it was last polled.
     is_woken: AtomicBool,
     /// Whether the future woke itself during the current poll. Accessed only by its own thread.
     woke_itself: AtomicBool,

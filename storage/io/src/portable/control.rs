@@ -147,8 +147,8 @@ trait ReservedSpace {
     fn refill(&mut self) -> io::Result<()>;
 }
 
-/// Runs `write`. If the disk is full, releases the reserve and tries again. The reserve is then refilled as soon as
-/// possible, using the space freed by the replaced file.
+/// Runs `write`. If the disk is full, releases the reserved space and tries again. The space is then reserved again as
+/// soon as possible, using what the replaced file has freed.
 fn with_reserve(
     reserve: &mut impl ReservedSpace,
     mut write: impl FnMut() -> io::Result<()>,

@@ -295,7 +295,7 @@ impl FileCore {
         self.direct.as_ref().filter(|_| is_aligned).unwrap_or(&self.cached)
     }
 
-    /// The descriptor for reads and flushes.
+    /// Returns the descriptor for reads and flushes, which goes through the page cache.
     pub(crate) fn cached(&self) -> &File {
         &self.cached
     }
@@ -354,7 +354,8 @@ fn create_log(path: &Path, make: impl FnOnce(&File, &Path) -> io::Result<()>) ->
     if path.try_exists()? { Ok(()) } else { create_atomically(path, make) }
 }
 
-/// Allocates a hole, or a range at the end of a file, which then reads as zeroes. Returns whether its space is reserved.
+/// Allocates disk space for a hole, or for a range at the end of a file. The range then reads as zeroes. Returns
+/// whether its space is reserved.
 fn allocate(file: &File, kind: FileKind, offset: u64, len: u64) -> io::Result<bool> {
     if !can_grow(file, kind, len) {
         return Err(Errno::NOSPC.into());

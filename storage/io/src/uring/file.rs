@@ -20,7 +20,8 @@ pub(crate) struct UringFile(Rc<UringFileInner>);
 struct UringFileInner {
     ring: Ring,
     core: Arc<FileCore>,
-    /// Serialises flushes, for the reason given in `FileCore`.
+    /// Serialises flushes. Of two concurrent flushes, the kernel would fail one and let the other succeed even though
+    /// its writes were lost.
     flush_lock: Mutex<()>,
     /// Whether a write has completed since the last flush began.
     has_unflushed: Cell<bool>,
@@ -66,8 +67,8 @@ impl UringFile {
             .inspect_err(|error| core.mark_failed(error))
     }
 
-    /// Uses a single `RWF_DSYNC` write if there are no earlier unflushed writes, since that flag makes only its own
-    /// bytes durable. Otherwise writes and then flushes.
+    /// Writes and flushes. Uses a single `RWF_DSYNC` write if there are no earlier unflushed writes; that flag makes
+    /// only the write's own bytes durable.
     pub(crate) async fn write_at_and_flush(&self, offset: u64, bytes: IoBuf) -> io::Result<()> {
         let one_at_a_time = self.0.flush_lock.lock().await;
         if self.0.has_unflushed.get() {

@@ -168,7 +168,8 @@ fn many_concurrent_operations_succeed() {
     assert!((0..64).all(|page| whole[page * 8192..][..8192] == [page as u8; 8192]));
 }
 
-/// Needs a small file system: run `mount -t tmpfs -o size=2m tmpfs DIR`, and set `REDOUBT_SMALL_DISK=DIR`.
+/// Checks the behaviour on a full disk. It needs a small file system: run `mount -t tmpfs -o size=2m tmpfs DIR`, and
+/// set `REDOUBT_SMALL_DISK=DIR`.
 #[test]
 fn a_full_disk_rejects_growth_but_accepts_control_files() {
     let Ok(root) = std::env::var("REDOUBT_SMALL_DISK") else {

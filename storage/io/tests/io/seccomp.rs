@@ -12,7 +12,8 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 
 use crate::contract;
 
-/// `io_uring_setup`, `io_uring_enter` and `io_uring_register`, the same numbers on every architecture.
+/// The system call numbers of `io_uring_setup`, `io_uring_enter` and `io_uring_register`, which are the same on every
+/// architecture.
 const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
 const EPERM: u32 = 1;
 const ENOSYS: u32 = 38;

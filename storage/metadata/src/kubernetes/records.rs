@@ -2,7 +2,7 @@
 //! little-endian.
 //!
 //! ```text
-//! revision | count | receipt ... | (length, key, revision, length, value) ...
+//! revision | count | write ID ... | (length, key, revision, length, value) ...
 //! ```
 //!
 //! The store counts its own revisions, because a `resourceVersion` is opaque and applies to the whole object.
@@ -16,8 +16,8 @@ const MAX_RECEIPTS: usize = 32;
 /// Kubernetes' size limit for a Secret.
 const MAX_PACKED_BYTES: usize = 1 << 20;
 const MAX_PLAIN_BYTES: usize = 32 << 20;
-/// The last eighth of both limits is reserved for updating existing values of up to this size, so that elections still
-/// work when the store is full.
+/// The maximum size of an existing value that can still be updated when the store is nearly full. The last eighth of
+/// the compressed and uncompressed size limits is reserved for such updates, so that elections keep working.
 const SMALL_VALUE_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]

@@ -67,7 +67,7 @@ fn store_works_on_a_real_api_server() {
 /// An injected fault: the next write gets no response.
 struct LostResponse {
     is_stored: bool,
-    /// A callback that runs before the client notices the loss.
+    /// A callback that runs before the client notices that the response is lost.
     meanwhile: Box<dyn FnOnce() + Send>,
 }
 

@@ -22,7 +22,7 @@ pub struct ActiveIndex {
     entries: Vec<IndexEntry>,
     links: RefCell<PageLists>,
     ranges: LsnRanges,
-    /// The discard records that the shard has not collected yet.
+    /// The records that discard a page, until the shard collects them.
     pub(super) discards: Vec<(PgId, PageId, Lsn)>,
 }
 
@@ -49,14 +49,14 @@ impl ActiveIndex {
         extend_range(&mut self.ranges, pg, entry.lsn);
     }
 
-    /// Adds a durable record to `discards` if it is a discard record.
+    /// Remembers a durable record if it discards a page, so that the shard can free the page's space.
     pub fn track_discard(&mut self, record: &RecordSummary) {
         if record.is_discard {
             self.discards.push((record.header.pg, record.header.page_id, record.header.lsn));
         }
     }
 
-    /// How many entries there are.
+    /// Returns the number of index entries.
     pub fn entry_count(&self) -> usize {
         self.entries.len()
     }

@@ -1,6 +1,6 @@
 //! The payload of a block of records: a directory, followed by batches from any number of protection groups (the boxcar
-//! of SIGMOD 2018, section 2.2). The directory lists every holder's segment, so any copy of the block is valid for all
-//! holders.
+//! of SIGMOD 2018, section 2.2). The directory lists the segment of every node that stores the block, so any copy of
+//! the block is valid for all those nodes.
 
 use std::ops::Range;
 
@@ -11,21 +11,23 @@ use super::block::{BlockHeader, MAX_NODES};
 use super::bytes::u64_at;
 use super::ring::WriteGroup;
 
-/// In formats 2 and 3, a block has one batch, preceded by four 8-byte positions.
+/// The size of a block's directory in formats 2 and 3, where a block has one batch, preceded by four 8-byte values: the
+/// epoch and three LSNs.
 const OLD_DIRECTORY_BYTES: usize = 32;
 
 /// One batch of records within a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockBatch {
-    /// Each holder's segment, indexed by node slot.
+    /// The segment that the records belong to on each node, by the node's slot (index) in the log.
     pub segments: [SegmentId; MAX_NODES],
-    /// The positions that were sent with the records.
+    /// The VDL, read floor and other log positions that the writer sent with the records.
     pub positions: Positions,
-    /// The byte range of the records in the uncompressed payload. Empty if the batch carries only positions.
+    /// The byte range of the records in the uncompressed payload. Empty if the batch only updates log positions such as
+    /// the VDL.
     pub records: Range<usize>,
 }
 
-/// Appends the directory of these batches.
+/// Appends the directory of a log block that contains these batches.
 pub(super) fn encode_directory(groups: &[WriteGroup], out: &mut Vec<u8>) {
     let start = out.len();
     out.extend([0; size_of::<u16>()]);

@@ -14,7 +14,7 @@ use super::position::{LogGeneration, LogId, LogPosition};
 pub const SECTOR_BYTES: usize = 512;
 /// The size of a block's header.
 pub const HEADER_BYTES: usize = 96;
-/// The most nodes one log can host: each has a counter in every header.
+/// The maximum number of nodes that can share one log. Each has a counter in every block header.
 pub const MAX_NODES: usize = 8;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"RdLg");
@@ -25,11 +25,11 @@ const CHECKSUMMED_FROM: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BlockKind {
-    /// Part of the node's state at the start of the chunk's generation. These are a node's first blocks in every chunk.
+    /// Part of a node's state at the time that the chunk was started. These are a node's first blocks in every chunk.
     State = 1,
     /// Redo records, with the positions (VDL, read floor) that were sent with them.
     Records = 2,
-    /// Changes to the node's state since the generation began, such as a segment's epochs.
+    /// Changes to a node's state since the chunk was started, such as a segment's epochs.
     Items = 3,
 }
 
@@ -56,8 +56,9 @@ pub struct BlockHeader {
     pub offset: u64,
     /// Everything below this log position was already flushed when the block was created.
     pub flushed: LogPosition,
-    /// The same in all copies. The low 32 bits are the first copy's sector in the chunk, and the high bits are the
-    /// stride between copies, in sectors. If `holders` is empty, this is the records' segment ID instead.
+    /// Where the block's copies lie; the same in all copies. The low 32 bits are the first copy's sector in the chunk,
+    /// and the high bits are the stride between copies, in sectors. If `holders` is empty, this is the records' segment
+    /// ID instead.
     pub copy_layout: u64,
     /// The nodes that this block belongs to. Empty in formats 2 and 3, where a copy is valid only for its own node.
     pub holders: CopySet,
@@ -65,21 +66,20 @@ pub struct BlockHeader {
     pub node: NodeId,
     /// The type of the payload.
     pub kind: BlockKind,
-    /// Bytes of payload, with the cipher's trailer if it is encrypted.
+    /// The payload's size in bytes, including the cipher's trailer if it is encrypted.
     pub length: u32,
-    /// The number of blocks that this node wrote earlier in this generation.
+    /// The number of blocks that this node wrote earlier in this chunk.
     pub sequence: u32,
     /// The uncompressed size of the records, or zero if the payload is not compressed. See `compression`.
     pub uncompressed_bytes: u32,
-    /// For each node of the log, how many of its blocks in this generation were already flushed when this block was
-    /// created.
+    /// For each node of the log, how many of its blocks in this chunk were already flushed when this block was created.
     pub flushed_blocks: [u32; MAX_NODES],
 }
 
 /// The reason why bytes could not be decoded as a block. `scan` treats a corrupt block differently from a missing one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockError {
-    /// Too few bytes, no magic, or a length that reaches past the end.
+    /// No block starts here: there are too few bytes, the magic number is missing, or the length reaches past the end.
     NotABlock,
     /// A block starts here, but its checksum does not match.
     Damaged,

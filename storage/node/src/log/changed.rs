@@ -16,7 +16,7 @@ use crate::signal::yield_now;
 /// The number of index blocks read before yielding to the shard's other work.
 const BLOCKS_PER_YIELD: usize = 64;
 
-/// All pages of a range that have records.
+/// The pages within a range of page numbers that have records in the log.
 pub(crate) struct ChangedPages {
     pub range: Range<u64>,
     pub pages: BTreeSet<PageId>,

@@ -4,7 +4,8 @@ use redoubt_page::{Lsn, PageId};
 
 use super::block::SECTOR_BYTES;
 
-/// The set of nodes that hold a copy of a block, by their slots in the log's node list.
+/// The set of nodes that hold a copy of a block. Each node is identified by its slot, that is, its index in the log's
+/// node list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
 pub struct CopySet(u8);
@@ -15,7 +16,7 @@ impl CopySet {
         Self(bits)
     }
 
-    /// The set's bits.
+    /// Returns the set as a bitmask.
     pub const fn get(self) -> u8 {
         self.0
     }
@@ -40,7 +41,7 @@ impl CopySet {
         self.0 == 0
     }
 
-    /// Returns the index of this slot's copy among all copies, in on-disk order.
+    /// Returns the position of a node's copy among all copies of the block, in on-disk order.
     pub const fn rank(self, slot: usize) -> usize {
         (self.0 & ((1 << slot) - 1)).count_ones() as usize
     }
@@ -72,13 +73,13 @@ pub struct IndexEntry {
     /// The number of sectors from one copy to the next. Zero if a scan found some copies missing, in which case one
     /// copy is used for all nodes.
     pub stride_sectors: u32,
-    /// Bytes of the block's payload.
+    /// The size of the block's payload.
     pub payload_bytes: u32,
     /// Where the record begins in the payload.
     pub record_offset: u32,
 }
 
-/// Bytes of an entry on disk.
+/// The size of an index entry on disk.
 pub const ENTRY_BYTES: usize = 32;
 
 impl IndexEntry {

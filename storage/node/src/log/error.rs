@@ -21,7 +21,7 @@ pub enum LogError {
     /// One copy of a block is corrupt.
     #[error("a block of the log is damaged")]
     Corrupt,
-    /// Reading failed.
+    /// Reading from the device failed.
     #[error("reading the log failed: {0}")]
     Unreadable(io::Error),
 }

@@ -1,8 +1,8 @@
 //! The on-disk layout of the blocks in one log write.
 //!
-//! Consecutive blocks with the same holders form a *run*. A run is written once per holder, and these copies are the
-//! *lanes*, spaced at a fixed stride. State and item blocks have one holder, but get two lanes in a shared log. The
-//! first and last lanes share no device block, so one of them survives the loss of any single device block.
+//! Consecutive blocks that the same nodes store form a *run*. A run is written once per node, and these copies are the
+//! *lanes*, spaced at a fixed stride. A block of node state belongs to one node, but gets two lanes in a shared log.
+//! The first and last lanes share no device block, so one of them survives the loss of any single device block.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ const BATCH_OVERHEAD_BYTES: usize = 64;
 /// The position of a block and its copies, in bytes from the chunk's start.
 #[derive(Default)]
 pub(super) struct BlockPlacement {
-    /// The range of write groups that the block contains.
+    /// The indexes of the write groups (record batches or state items) that the block contains.
     pub(super) groups: Range<usize>,
     /// The range of the block's directory in `WriteLayout::directories`.
     pub(super) directory: Range<usize>,
@@ -41,7 +41,8 @@ pub(super) fn lane_count(kind: BlockKind, holders: CopySet, nodes: usize) -> usi
 pub(super) struct WriteLayout {
     pub(super) blocks: Vec<BlockPlacement>,
     directories: Vec<u8>,
-    /// The end offset of the write, aligned to a device block (rule 3).
+    /// The end offset of the write. It is aligned to a device block, so that no later write touches a block that holds
+    /// durable data.
     pub(super) end: usize,
 }
 
@@ -66,7 +67,7 @@ impl WriteLayout {
         self.end = at;
     }
 
-    /// Adds a block to the layout, and returns the space that it takes in one lane.
+    /// Adds a block to the layout, and returns the space that one copy of it takes.
     fn push_block(&mut self, config: &LogConfig, block: &[WriteGroup], offset: usize, lanes: usize) -> usize {
         let directory_at = self.directories.len();
         if block[0].kind == BlockKind::Records {
@@ -99,7 +100,8 @@ impl WriteLayout {
     }
 }
 
-/// Splits a run into blocks. Consecutive uncompressed batches share a block.
+/// Splits consecutive write groups that the same nodes store into blocks. Consecutive uncompressed batches share a
+/// block.
 fn split_into_blocks(mut run: &[WriteGroup]) -> impl Iterator<Item = &[WriteGroup]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -121,7 +123,7 @@ impl BlockPlacement {
         (self.offset / SECTOR_BYTES) as u32
     }
 
-    /// Adds the block's records, which start at `record_offset` in the payload, to an index.
+    /// Adds the block's records, which start at `record_at` in the payload, to an index.
     pub(super) fn add_to_index(
         &self,
         index: &mut ActiveIndex,

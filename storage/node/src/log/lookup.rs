@@ -40,7 +40,7 @@ pub struct BlockCopy {
 
 #[derive(Debug)]
 enum Payload {
-    /// The block as it was read, and the length of its payload.
+    /// An uncompressed block as it was read, and the length of its payload.
     Plain(IoBuf, usize),
     /// The payload alone, with its records decompressed.
     Decompressed(Vec<u8>),
@@ -114,7 +114,7 @@ impl<S: Storage> Log<S> {
     /// Returns all index entries of a chunk, sorted by page and LSN.
     ///
     /// # Errors
-    /// As `find`.
+    /// When the device fails.
     pub async fn entries(&self, chunk: &Rc<Chunk>) -> Result<Vec<IndexEntry>, LogError> {
         self.entries_in(chunk, &(0..u64::MAX)).await
     }
@@ -122,7 +122,7 @@ impl<S: Storage> Log<S> {
     /// Returns a chunk's index entries for a range of pages.
     ///
     /// # Errors
-    /// As `find`.
+    /// When the device fails.
     pub async fn entries_in(
         &self,
         chunk: &Rc<Chunk>,
@@ -141,8 +141,8 @@ impl<S: Storage> Log<S> {
         Ok(entries)
     }
 
-    /// Returns the entries of one index block of a sealed chunk. If the block is damaged, they are rebuilt by scanning
-    /// the chunk.
+    /// Returns the entries of one block of a chunk's on-disk index. If the block is damaged, they are rebuilt by
+    /// scanning the chunk.
     pub(super) async fn index_block(
         &self,
         chunk: &Rc<Chunk>,
@@ -178,7 +178,7 @@ impl<S: Storage> Log<S> {
     /// Reads and verifies this node's copy of the block that an index entry points to.
     ///
     /// # Errors
-    /// `Corrupt` when verification fails, and `Unreadable` when the device fails to read.
+    /// `Corrupt` when verification fails, and `ReadFailed` when the device fails to read.
     ///
     /// # Panics
     /// When the entry has no copy for this node.
@@ -204,7 +204,7 @@ impl<S: Storage> Log<S> {
     /// request of at most [`redoubt_io::MAX_BULK_READ_BYTES`].
     ///
     /// # Errors
-    /// `Unreadable` when the device fails to read.
+    /// `ReadFailed` when the device fails to read.
     pub async fn read_copies(
         &self,
         chunk: &Rc<Chunk>,
@@ -248,7 +248,7 @@ impl<S: Storage> Log<S> {
     }
 }
 
-/// The values that distinguish the block written at a position from anything else that might be read there.
+/// The header values that a log block must have. They distinguish it from stale or misdirected data at its position.
 #[derive(Clone, Copy)]
 struct ExpectedBlock {
     log_id: LogId,
@@ -306,7 +306,7 @@ impl Chunk {
         Some(self.open_index()?.empty_with_similar_capacity())
     }
 
-    /// Returns the sorted entries and the LSN ranges of a full chunk, or `None` if it is already sealed.
+    /// Returns the sorted index entries and the LSN ranges of a full chunk, or `None` if its index is already on disk.
     pub(super) async fn sort_open_index(&self) -> Option<(Vec<IndexEntry>, LsnRanges)> {
         const STEP: usize = COPY_STEP_BYTES / size_of::<IndexEntry>();
         let count = self.open_index()?.entry_count();

@@ -1,4 +1,4 @@
-//! Opens a log by reading the indexes of its sealed chunks and scanning the few chunks that have no index.
+//! Opens a log by reading the on-disk indexes of its full chunks and scanning the few chunks that have no index.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -24,9 +24,10 @@ use super::sealed::{Footer, SealedIndex};
 use super::tail_cache::TailCache;
 use crate::bad_sectors::read_tolerating_bad_sectors;
 
-/// How much of a chunk is read to find its generation.
+/// How many bytes at the start of a chunk are read to find its generation number.
 const HEAD_BYTES: usize = 4096;
-/// Like `HEAD_BYTES`, for a shared log. It covers two state blocks, in case the write of the first was lost.
+/// How many bytes at the start of a chunk are read to find its generation number, in a log that several nodes share.
+/// This covers two state blocks, in case the write of the first was lost.
 const SHARED_HEAD_BYTES: usize = 40 << 10;
 /// How many index blocks are cached per cached record block. A page lookup reads one index block in most chunks.
 const INDEX_CACHE_FACTOR: usize = 4;
@@ -35,7 +36,7 @@ const BLANK_CHECK_BYTES: usize = 64 << 10;
 
 /// A chunk that was scanned because it has no index.
 pub struct ScannedChunk {
-    /// The chunk's generation.
+    /// The chunk's generation: its number in the order in which chunks were started.
     pub generation: LogGeneration,
     /// The chunk's contents.
     pub bytes: IoBuf,
@@ -149,7 +150,8 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Returns the latest generation of a chunk file, or `None` if it was never used. Reads only one block if possible.
+    /// Returns the generation number under which a chunk file was last used, or `None` if it was never used. Reads only
+    /// one block if possible.
     async fn read_generation(&self, file_number: u32) -> Result<Option<LogGeneration>, LogError> {
         let head_bytes = if self.config.nodes.len() > 1 { SHARED_HEAD_BYTES } else { HEAD_BYTES };
         let mut head = self.read(file_number, 0, head_bytes).await?.0;
@@ -204,7 +206,8 @@ impl<S: Storage> Log<S> {
         Ok(SealedIndex::decode_summary(&footer, &summary).map(|index| (footer, index)))
     }
 
-    /// Reads a range of a chunk. See [`read_tolerating_bad_sectors`].
+    /// Reads a byte range of a chunk. Also returns the offsets of unreadable blocks, as [`read_tolerating_bad_sectors`]
+    /// does.
     pub(super) async fn read(
         &self,
         file_number: u32,
@@ -336,8 +339,8 @@ impl<S: Storage> Log<S> {
         index
     }
 
-    /// Returns the nodes whose copies of the first block follow one another from that block on, and the stride between
-    /// the copies.
+    /// Returns the nodes that have a copy of the first of `blocks`, and the stride between the copies. In old formats,
+    /// only the copies that follow one another without a gap count.
     fn find_copies(&self, bytes: &[u8], blocks: &[&ScannedBlock]) -> (CopySet, usize) {
         let first = blocks[0];
         if !first.header.holders.is_empty() {

@@ -36,8 +36,8 @@ pub const CONCURRENT_CHUNK_READS: usize = 8;
 /// The maximum capacity that a reused vector keeps between writes.
 pub(crate) const MAX_RETAINED_CAPACITY: usize = 1024;
 
-/// While writes average at least this size, new files are not zero-filled first. The file system then has to update its
-/// metadata for each write, which costs less than writing everything twice.
+/// The average write size at and above which new chunk files are not filled with zeroes first. The file system then has
+/// to update its metadata for each write, which for large writes costs less than writing everything twice.
 const BULK_WRITE_BYTES: usize = 64 << 10;
 
 /// How much of an index is copied between two yield points.
@@ -48,7 +48,7 @@ pub(super) const COPY_STEP_BYTES: usize = 64 << 10;
 pub struct LogConfig {
     /// The log's ID.
     pub log_id: LogId,
-    /// Bytes of a chunk, a multiple of 4096.
+    /// The size of a chunk in bytes, a multiple of 4096.
     pub chunk_bytes: usize,
     /// The maximum number of chunks that the log may grow to.
     pub max_chunks: u32,
@@ -69,15 +69,15 @@ pub struct LogConfig {
 pub struct WriteGroup {
     /// The type of the payload.
     pub kind: BlockKind,
-    /// The nodes that store it, by slot.
+    /// The nodes that store these records or items.
     pub copies: CopySet,
-    /// For each node slot, the segment that the records belong to.
+    /// The segment that the records belong to on each node, by the node's slot (index) in the log.
     pub segments: [SegmentId; MAX_NODES],
     /// The protection group of the records. Unused for other kinds.
     pub pg: PgId,
-    /// The positions that were sent with the records.
+    /// The VDL, read floor and other log positions that the writer sent with the records.
     pub positions: Option<Positions>,
-    /// The records or items.
+    /// The encoded log records or node state items.
     pub body: SharedBytes,
     /// The compressed body, if it is stored compressed.
     pub compressed: Option<SharedBytes>,
@@ -85,7 +85,7 @@ pub struct WriteGroup {
     pub record_count: u32,
 }
 
-/// One chunk of the ring.
+/// A chunk of the log: a fixed-size file that is filled once, and reused after its records have been coalesced.
 #[derive(Debug)]
 pub struct Chunk {
     /// The chunk's generation: its number in the order in which chunks were started.
@@ -102,9 +102,9 @@ pub struct Chunk {
 /// A chunk's index: in memory while it fills, then on disk.
 #[derive(Debug)]
 pub enum ChunkIndex {
-    /// In memory.
+    /// The index is still in memory.
     Open(ActiveIndex),
-    /// On disk, with only a summary in memory.
+    /// The index has been written to disk, and only a summary is in memory.
     Sealed(SealedIndex),
 }
 
@@ -114,7 +114,7 @@ pub(super) struct WriteCursor {
     pub end: usize,
     /// A moving average of the size of recent writes, including those in earlier chunks.
     pub average_write_bytes: usize,
-    /// See [`Log::appended_bytes`].
+    /// The bytes appended since the log was opened, before compression and counting only one copy.
     pub appended_bytes: u64,
     pub flushed: LogPosition,
     pub node_blocks: [u32; MAX_NODES],
@@ -166,9 +166,9 @@ impl<S: Storage> Log<S> {
         &self.config.nodes
     }
 
-    /// Appends as many of the write groups as fit in the current chunk, in order, with one write and one flush, and
-    /// returns how many. On return they are durable and indexed. Zero means that a new generation must be started
-    /// first.
+    /// Appends as many of `groups` as fit in the current chunk, in order, with one write and one flush, and returns how
+    /// many. On return they are durable and indexed. Zero means that a new chunk must be started first, with
+    /// `begin_generation`.
     ///
     /// # Errors
     /// Any error is fatal for the log: it is then unknown what is durable, and nothing is retried.
@@ -326,8 +326,8 @@ impl<S: Storage> Log<S> {
         Ok(())
     }
 
-    /// Starts a new generation in a free chunk, beginning with every node's state. `states` holds the parts of each
-    /// node's state, indexed by slot.
+    /// Starts writing to a free chunk under the next generation number. The chunk begins with every node's state:
+    /// `states` holds the encoded parts of each node's state, in the order of the log's nodes.
     ///
     /// # Errors
     /// `Full` when no chunk is free and the log cannot grow. Otherwise as `append`.
@@ -427,8 +427,8 @@ impl<S: Storage> Log<S> {
         self.storage.open_log(&name, bytes).await
     }
 
-    /// Writes the index of the oldest full chunk that has none on disk yet. Returns the chunk's hot pages with their
-    /// record counts, or `None` if every full chunk is already sealed.
+    /// Writes the index of the oldest full chunk that has none on disk yet. Returns the pages that have many records in
+    /// that chunk, with their record counts, or `None` if every full chunk already has its index on disk.
     ///
     /// # Errors
     /// When the device fails. The index then stays in memory.
@@ -475,7 +475,7 @@ impl<S: Storage> Log<S> {
         ring.chunks.iter().take(full).filter(|chunk| !chunk.is_sealed()).count()
     }
 
-    /// Full chunks, oldest first.
+    /// Returns the full chunks, oldest first.
     pub fn full_chunks(&self) -> Vec<Rc<Chunk>> {
         let ring = self.ring.borrow();
         let full = ring.chunks.len() - usize::from(ring.writable);
@@ -493,7 +493,7 @@ impl<S: Storage> Log<S> {
         self.ring.borrow().cursor.appended_bytes
     }
 
-    /// All chunks, oldest first.
+    /// Returns all chunks in use, oldest first.
     pub fn chunks(&self) -> Vec<Rc<Chunk>> {
         self.ring.borrow().chunks.iter().map(Rc::clone).collect()
     }

@@ -29,7 +29,7 @@ use super::state_block::STATE_HEADER_BYTES;
 pub struct ChunkIdentity {
     /// The log's ID.
     pub log_id: LogId,
-    /// The generation whose blocks are accepted.
+    /// The chunk's expected generation number. Blocks from an earlier use of the file are rejected.
     pub generation: LogGeneration,
     /// The offset of the scanned bytes in the log, viewed as a single file.
     pub file_offset: u64,
@@ -101,7 +101,8 @@ pub fn scan(bytes: &[u8], identity: ChunkIdentity) -> ChunkScan {
     found
 }
 
-/// Decodes the block at the start of `bytes`, if it was written at this offset in this generation.
+/// Decodes the block at the start of `bytes`, if its header shows that it was written at this offset during the current
+/// use of the chunk file.
 fn decode_if_expected(bytes: &[u8], identity: ChunkIdentity, at: usize) -> Option<(BlockHeader, usize)> {
     let (header, payload) = BlockHeader::decode(bytes).ok()?;
     let ours = header.log_id == identity.log_id
@@ -120,8 +121,8 @@ impl ChunkScan {
         });
     }
 
-    /// Substitutes the first surviving copy of each block for every holder's copy. `from` is the chunk offset at which
-    /// the scan started.
+    /// Replaces every node's copy of each block with the first copy that survived, so that a node whose own copy is
+    /// damaged still has the block. `from` is the chunk offset at which the scan started.
     pub(super) fn substitute_surviving_copies(&mut self, nodes: &[NodeId], from: usize) {
         if self.blocks.iter().any(|block| block.header.holders.is_empty()) {
             return;
@@ -144,10 +145,10 @@ impl ChunkScan {
         }
     }
 
-    /// Whether a block of this node was flushed in this generation but is now unreadable.
+    /// Whether a block of this node was flushed in this chunk but is now unreadable.
     ///
     /// `slot` is the node's index in the log's node list. `flushed_at_least` is the node's block count according to a
-    /// later generation or a footer, or zero if that is unknown.
+    /// later chunk or a footer, or zero if that is unknown.
     pub fn has_corruption(&self, node: NodeId, slot: usize, flushed_at_least: u32) -> bool {
         let flushed = self.flushed_blocks[slot].max(flushed_at_least);
         let mut present = vec![false; flushed as usize];
@@ -159,7 +160,7 @@ impl ChunkScan {
         present.contains(&false)
     }
 
-    /// Returns the parts of the node's state at the start of the generation, or `None` if any part is missing.
+    /// Returns the parts of the node's state that the chunk begins with, or `None` if any part is missing.
     pub fn node_state_parts<'a>(&self, bytes: &'a [u8], node: NodeId) -> Option<Vec<&'a [u8]>> {
         let blocks = self.blocks_of(node).filter(|block| block.header.kind == BlockKind::State);
         let payloads: Vec<&[u8]> = blocks.map(|block| &bytes[block.payload.clone()]).collect();
@@ -169,8 +170,8 @@ impl ChunkScan {
         parts.filter(|parts| parts.len() == count as usize)
     }
 
-    /// Returns each node's block count in the previous generation, if any node's state is still readable. All those
-    /// blocks were flushed before this generation started.
+    /// Returns each node's block count in the previous chunk of the log, if any node's state is still readable. All
+    /// those blocks were flushed before this chunk was started.
     pub fn previous_block_counts(&self, bytes: &[u8]) -> Option<[u32; MAX_NODES]> {
         let block = self.blocks.iter().find(|block| block.header.kind == BlockKind::State)?;
         let counts = bytes[block.payload.clone()].get(4..STATE_HEADER_BYTES)?;

@@ -24,12 +24,12 @@ const FILTER_PROBES: u32 = 6;
 const SUMMARY_MAGIC: u32 = u32::from_le_bytes(*b"RdSm");
 const FOOTER_MAGIC: u32 = u32::from_le_bytes(*b"RdFt");
 
-/// The footer in a sealed chunk's last sector.
+/// The footer in a chunk's last sector, written together with the chunk's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footer {
     /// The log's ID.
     pub log_id: LogId,
-    /// The chunk's generation.
+    /// The chunk's generation: its number in the order in which chunks were started.
     pub generation: LogGeneration,
     /// Where the last block ends, in bytes from the chunk's start.
     pub data_end: u32,
@@ -37,13 +37,13 @@ pub struct Footer {
     pub index_offset: u32,
     /// How many index blocks there are.
     pub index_blocks: u32,
-    /// Bytes of the summary, which follows the index blocks.
+    /// The size of the index summary, which follows the index blocks.
     pub summary_bytes: u32,
     /// How many blocks each node has in the chunk.
     pub node_blocks: [u32; MAX_NODES],
 }
 
-/// The in-memory part of a sealed chunk's index.
+/// The in-memory summary of a chunk's on-disk index.
 #[derive(Debug)]
 pub struct SealedIndex {
     index_offset: u32,
@@ -61,8 +61,8 @@ pub fn max_index_bytes(entries: usize, groups: usize) -> usize {
     blocks * INDEX_BLOCK_BYTES + summary + SECTOR_BYTES + INDEX_BLOCK_BYTES
 }
 
-/// Computes the checksum of part of a chunk's index. It also covers the log ID and generation, because a torn index
-/// write can leave intact parts of an earlier generation's index among the new ones.
+/// Computes the checksum of part of a chunk's index. It also covers the log ID and the chunk's generation number,
+/// because a torn index write can leave intact parts of the index from the file's previous use among the new ones.
 fn checksum(log_id: LogId, generation: LogGeneration, part: &[u8]) -> u32 {
     let whose = [log_id.get().to_le_bytes(), generation.get().to_le_bytes()];
     crc32c::crc32c_append(crc32c::crc32c(whose.as_flattened()), part)

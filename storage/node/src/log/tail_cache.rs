@@ -20,10 +20,11 @@ const MIN_BUFFER_BYTES: usize = 2048;
 const PAGE_FILLING_RECORD_BYTES: usize = PAGE_BYTES / 3;
 /// A block with more records than this is not part of a bulk load, and is not searched for page-filling records.
 const MAX_LOAD_RECORDS: u32 = 64;
-/// A bulk load's pages are stored once this many newer buffers have been started. Smaller loads leave their pages to
-/// normal coalescing.
+/// How many newer cache buffers must have been started before the pages that a bulk load filled in a buffer are stored
+/// as images. Smaller loads leave their pages to normal coalescing.
 const DUE_AFTER_BUFFERS: usize = 3;
-/// This many of the oldest buffers are skipped, because they could be reused before their pages are materialised.
+/// How many of the oldest cache buffers are ignored when looking for bulk-loaded pages to store. They could be reused
+/// before the pages are materialised.
 const EXPIRING_BUFFERS: usize = 1;
 
 /// A page filled by a bulk load, and the record that filled it.
@@ -31,7 +32,7 @@ const EXPIRING_BUFFERS: usize = 1;
 pub struct FilledPage {
     /// The page's protection group.
     pub pg: PgId,
-    /// The page.
+    /// The page's ID.
     pub page: PageId,
     /// The LSN of the record that filled the page.
     pub lsn: Lsn,
@@ -50,7 +51,7 @@ struct Buffer {
     /// For each batch, in ascending order: its generation, first sector and payload offset, and its offset in
     /// `records`.
     blocks: Vec<((LogGeneration, u32, u32), usize)>,
-    /// The filled pages that `take_filled_pages` has not returned yet.
+    /// The pages that a bulk load has filled, until `take_bulk_loaded_pages` returns them.
     filled: Vec<FilledPage>,
 }
 
@@ -118,7 +119,7 @@ impl TailCache {
         ((found_lap, sector) == (generation, entry.first_sector) && !record.is_empty()).then_some(record)
     }
 
-    /// Returns the index of the oldest buffer whose pages should be stored now.
+    /// Returns the index of the oldest buffer whose bulk-loaded pages should be stored as images now.
     fn next_buffer_to_store(&self) -> Option<usize> {
         (DUE_AFTER_BUFFERS..self.buffers.len().min(BUFFERS - EXPIRING_BUFFERS))
             .rfind(|at| self.buffers[*at].is_bulk_load())
@@ -126,7 +127,7 @@ impl TailCache {
 }
 
 impl<S: Storage> Log<S> {
-    /// The last of the pages that [`Log::take_filled_pages`] would return.
+    /// Returns the last of the pages that [`Log::take_bulk_loaded_pages`] would return.
     pub fn last_filled_page(&self) -> Option<FilledPage> {
         let fresh = self.tail_cache.borrow();
         fresh.buffers[fresh.next_buffer_to_store()?].filled.last().copied()

@@ -21,9 +21,9 @@ thread_local! {
 /// How a blob's contents are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Encoding {
-    /// Uncompressed.
+    /// The contents are not compressed.
     Plain = 1,
-    /// Compressed with zstd. The uncompressed size is at most one page.
+    /// The contents are compressed with zstd. Their uncompressed size is at most one page.
     Zstd = 2,
     /// An 8 KiB slot of format version 1, which starts with its own checksum.
     Slot = 3,
@@ -44,7 +44,7 @@ pub struct BlobRef {
     pub offset: u64,
     /// The blob's stored length, including the cipher's trailer.
     pub len: u16,
-    /// CRC-32C before encryption.
+    /// The CRC-32C of the blob before encryption.
     pub checksum: u32,
     /// The blob's encoding.
     pub encoding: Encoding,

@@ -17,17 +17,17 @@ use super::staging::{PageUpdate, StagedUpdates, UpdateAction};
 use super::store::{MAX_CONCURRENT_READS, PageStore};
 use crate::signal::yield_now;
 
-/// The maximum number of index scans, of `SCAN_ENTRIES` entries each, in one step of a sweep.
+/// The maximum number of index scans, of `ENTRIES_PER_SCAN` entries each, in one step of garbage collection.
 const SCANS_PER_STEP: usize = 256;
 const SCAN_ENTRIES: usize = 256;
-/// A step of a sweep ends once it has found this many extents' worth of blobs to copy.
+/// One step of garbage collection ends once it has found this many extents' worth of live data to copy.
 const STEP_EXTENTS: u64 = 16;
 /// The maximum number of runs of free extents that one call returns to the file system.
 const MAX_HOLES_PER_CALL: usize = 64;
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether a sweep is worth its writes. That is when garbage exceeds half of the live data, or an eighth if
-    /// `is_eager`, or a small minimum if the disk is full.
+    /// Whether there is enough garbage to justify the writes of a sweep (a garbage collection pass). That is when
+    /// garbage exceeds half of the live data, or an eighth if `is_eager`, or a small minimum if the disk is full.
     pub fn needs_sweep(&self, is_eager: bool) -> bool {
         self.release_retired();
         let extents = self.file.extents.borrow();
@@ -41,20 +41,20 @@ impl<D: PageDevice> PageStore<D> {
         is_news && (self.is_migrating() || extents.garbage_bytes() > tolerated)
     }
 
-    /// Whether a sweep is under way.
+    /// Whether a sweep (a garbage collection pass) is under way.
     pub fn is_sweeping(&self) -> bool {
         self.sweep.get().is_some()
     }
 
-    /// Whether the sweep takes priority over writing new pages, because there is more garbage than live data or the
-    /// disk is full.
+    /// Whether garbage collection takes priority over writing new pages, because there is more garbage than live data
+    /// or the disk is full.
     pub fn is_sweep_urgent(&self) -> bool {
         let extents = self.file.extents.borrow();
         self.is_sweeping() && (self.file.is_full.get() || extents.garbage_bytes() > extents.live_bytes)
     }
 
-    /// Performs one step of a sweep. If none is running, starts one that copies at most about `max_copy_bytes`. Returns
-    /// the damaged pages that it found, which are not moved.
+    /// Performs one step of a sweep (a garbage collection pass). If none is running, starts one that copies at most
+    /// about `max_copy_bytes`. Returns the damaged pages that it found, which are not moved.
     ///
     /// # Errors
     /// As [`PageStore::commit_staged`]. The sweep is then abandoned.
@@ -84,7 +84,7 @@ impl<D: PageDevice> PageStore<D> {
         stepped
     }
 
-    /// Whether [`PageStore::punch_holes`] has anything to do.
+    /// Whether there are surplus free extents for [`PageStore::punch_holes`] to return to the file system.
     pub fn has_surplus_extents(&self) -> bool {
         self.release_retired();
         self.can_punch.get() && !self.is_sweeping() && self.file.extents.borrow().surplus_count() > 0
@@ -119,8 +119,8 @@ impl<D: PageDevice> PageStore<D> {
         self.file.extents.borrow().extent_bytes
     }
 
-    /// Starts a sweep. A victim may not become empty until the sweep ends, so the sweep chooses only as many as it has
-    /// free space to copy.
+    /// Starts a garbage collection pass by choosing the extents to empty. They may not become free until the pass ends,
+    /// so it chooses only as many as there is free space to copy their live data to.
     async fn begin_sweep(&self, max_copy_bytes: u64) -> Result<Sweep, StoreError> {
         let extents = &self.file.extents;
         let budget_bytes =
@@ -175,7 +175,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(damaged)
     }
 
-    /// Returns the next pages that have a blob in a victim extent. Index nodes in victim extents are added to `staged`.
+    /// Returns the next pages that have data in an extent that garbage collection is emptying. Index nodes in such
+    /// extents are added to `staged`.
     async fn find_pages_to_move(
         &self,
         sweep: &mut Sweep,
@@ -212,11 +213,11 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// The progress of a sweep.
+/// The progress of a garbage collection pass over a page store.
 #[derive(Clone, Copy)]
 pub(super) struct Sweep {
-    /// The next page to examine, or `None` when the sweep has finished.
+    /// The next page to examine, or `None` when the garbage collection pass has finished.
     next_page: Option<u64>,
-    /// The store's commit sequence number when the sweep started.
+    /// The store's commit sequence number when the garbage collection pass started.
     sequence: u64,
 }

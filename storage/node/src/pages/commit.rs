@@ -21,15 +21,16 @@ use crate::signal::yield_now;
 
 /// The maximum number of entries in one journal blob.
 const JOURNAL_BLOB_ENTRIES: usize = 512;
-/// A checkpoint is due when the journal exceeds this many blobs. This bounds the store's memory use, and how much is
-/// read when it is opened.
+/// The number of blobs in the page store's journal above which its entries are written into the index tree. This bounds
+/// the store's memory use, and how much is read when it is opened.
 const MAX_JOURNAL_BLOBS: usize = 256;
 /// The maximum number of segments in one blob of the table of applied LSNs.
 const TABLE_BLOB_ENTRIES: usize = 2048;
 /// The number of entries copied before yielding to the shard's other work.
 const ENTRIES_PER_YIELD: usize = 4096;
 
-/// The blobs that a commit in progress has written, apart from the staged ones, and those that it makes obsolete.
+/// The blobs that a page store commit in progress has written for its index, and the blobs that the commit makes
+/// obsolete.
 #[derive(Default)]
 pub(super) struct CommitBlobs {
     pub written: Vec<BlobRef>,
@@ -78,7 +79,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Writes the next superblock. If that fails nothing is freed, because it may have reached the disk anyway.
+    /// Writes the next superblock, which completes a commit. If the write fails, no blobs are freed, because the
+    /// superblock may have reached the disk anyway.
     pub(super) async fn install_superblock(
         &self,
         mut next: Superblock,
@@ -201,7 +203,8 @@ impl<D: PageDevice> PageStore<D> {
         Ok(())
     }
 
-    /// Copies the journal's blobs out of the cleaner's victim extents. Returns whether they were undamaged.
+    /// Copies the journal's blobs out of the extents that garbage collection is emptying. Returns whether they were
+    /// undamaged.
     async fn move_journal(
         &self,
         next: &mut Superblock,
@@ -217,7 +220,7 @@ impl<D: PageDevice> PageStore<D> {
         Ok(true)
     }
 
-    /// Writes the journal's entries and the edits into the tree.
+    /// Writes the journal's entries and `edits` into the index tree.
     async fn checkpoint(
         &self,
         next: &mut Superblock,

@@ -10,7 +10,7 @@ pub enum StoreError {
     /// One page's stored data is corrupt. It can be repaired from a peer.
     #[error("the stored image of page {0} is damaged")]
     Corrupt(PageId),
-    /// The store's superblock or index is damaged, so no page can be found. The store can be rebuilt from peers.
+    /// The page store's superblock or index is damaged, so no page can be found. The store can be rebuilt from peers.
     #[error("the page store is damaged: {0}")]
     Lost(&'static str),
     /// The device has no space for another image. Nothing was changed.
@@ -19,7 +19,7 @@ pub enum StoreError {
     /// A flush failed. Earlier writes may or may not be durable, and nothing is retried.
     #[error("a flush of the page store failed: {0}")]
     FlushFailed(io::Error),
-    /// Another operation of the device failed.
+    /// A device operation other than a flush failed.
     #[error("page store: {0}")]
     Io(io::Error),
 }

@@ -10,7 +10,8 @@ use redoubt_io::IO_ALIGNMENT;
 
 use super::blob::{BlobRef, Encoding};
 
-/// The number of free extents reserved for the index and the cleaner, so that space can be freed on a full disk.
+/// The number of free extents reserved for the index and for garbage collection, so that space can be freed on a full
+/// disk.
 pub(super) const SPARE_EXTENTS: usize = 8;
 /// The maximum number of extents allocated from or returned to the file system in one call.
 const MAX_RUN_EXTENTS: usize = 64;
@@ -25,10 +26,11 @@ pub(super) enum BlobStream {
 
 #[derive(Clone, Copy, Default)]
 struct Extent {
-    /// The total size of the extent's blobs that are current, staged, or still visible to a reader.
+    /// The total size of the extent's blobs that are current, written but not yet committed, or still visible to a
+    /// reader.
     live_bytes: u32,
     has_slots: bool,
-    /// Whether the cleaner is emptying this extent.
+    /// Whether garbage collection is emptying this extent.
     is_victim: bool,
 }
 
@@ -43,13 +45,13 @@ pub(super) struct ExtentAllocator {
     holes: BTreeSet<usize>,
     /// Extents that were free when the store was opened, and so may be holes.
     pub possible_holes: BTreeSet<usize>,
-    /// For each stream, the extent being filled and the bytes used in it.
+    /// For each kind of blob, the extent being filled and the bytes used in it.
     open: [Option<(usize, u64)>; 3],
     /// Each commit's sequence number and the blobs that it made obsolete, oldest first. Readers that started before the
     /// commit may still use them.
     retired: VecDeque<(u64, Vec<BlobRef>)>,
     pub live_bytes: u64,
-    /// The part of `live_bytes` that is in version 1 slots.
+    /// The part of `live_bytes` that is still in the uncompressed 8 KiB slots of format version 1.
     pub slot_bytes: u64,
 }
 
@@ -65,7 +67,8 @@ impl ExtentAllocator {
         self.possible_holes = self.free.clone();
     }
 
-    /// Returns an extent that may be a hole and is either in use or about to be. Extents are used lowest first.
+    /// Returns the next extent that may lack disk space (be a hole in the file) although it is in use or about to be.
+    /// Extents are used lowest first.
     pub fn next_possible_hole(&self) -> Option<usize> {
         let is_near = |extent: &usize| self.free.range(..extent).nth(2 * SPARE_EXTENTS).is_none();
         self.possible_holes.first().copied().filter(|extent| !self.free.contains(extent) || is_near(extent))
@@ -79,7 +82,7 @@ impl ExtentAllocator {
         self.free.len()
     }
 
-    /// Returns a lower bound on the bytes that only the cleaner can free.
+    /// Returns a lower bound on the bytes that only garbage collection can free.
     pub fn garbage_bytes(&self) -> u64 {
         let closed = self.used_count().saturating_sub(1 + self.open.len());
         (closed as u64 * self.extent_bytes).saturating_sub(self.live_bytes)
@@ -113,7 +116,7 @@ impl ExtentAllocator {
         self.retired.push_back((sequence, blobs));
     }
 
-    /// Frees the blobs retired by commits up to `sequence`.
+    /// Frees the blobs that commits up to `sequence` made obsolete.
     pub fn release_retired(&mut self, sequence: u64) {
         while self.retired.front().is_some_and(|(switch, _)| *switch <= sequence) {
             let (_, blobs) = self.retired.pop_front().expect("the queue has a front");
@@ -121,15 +124,16 @@ impl ExtentAllocator {
         }
     }
 
-    /// Advances a stream to the next device block, so that no write touches a block that holds durable data.
+    /// Advances the write position for one kind of blob to the next device block, so that no write touches a block that
+    /// holds durable data.
     pub fn align(&mut self, stream: BlobStream) {
         if let Some((_, taken)) = &mut self.open[stream as usize] {
             *taken = taken.next_multiple_of(IO_ALIGNMENT as u64);
         }
     }
 
-    /// Allocates `len` bytes in a stream and returns their offset, or `None` if fewer than `spare` extents would stay
-    /// free.
+    /// Allocates `len` bytes for a blob of the given kind and returns their offset, or `None` if fewer than `spare`
+    /// extents would stay free.
     pub fn allocate(&mut self, stream: BlobStream, len: u64, spare: usize) -> Option<u64> {
         let open = self.open[stream as usize];
         let (extent, taken) = match open.filter(|(_, taken)| taken + len <= self.extent_bytes) {
@@ -186,7 +190,8 @@ impl ExtentAllocator {
         self.all.iter_mut().for_each(|extent| extent.is_victim = false);
     }
 
-    /// Chooses the emptiest extents, with up to `budget_bytes` to move. Returns the bytes to move.
+    /// Chooses the emptiest extents for garbage collection, with up to `budget_bytes` of live data to move. Returns the
+    /// bytes to move.
     pub fn choose_victims(&mut self, budget_bytes: u64) -> u64 {
         self.clear_victims();
         let is_worthwhile = |(at, extent): &(usize, &Extent)| {
@@ -226,7 +231,8 @@ impl ExtentAllocator {
         }
     }
 
-    /// Returns the extents that a blob occupies, with its bytes in each. An encrypted slot may span two.
+    /// Returns the extents that a blob occupies, with its bytes in each. An encrypted 8 KiB slot of format version 1
+    /// may span two.
     fn extents_of_blob(&self, blob: BlobRef) -> impl Iterator<Item = (usize, u32)> + use<> {
         let size = self.extent_bytes;
         let bytes = move |at: u64| blob.end().min((at + 1) * size) - blob.offset.max(at * size);

@@ -72,7 +72,8 @@ impl<D: PageDevice> BlobFile<D> {
         self.device.flush().await.map_err(StoreError::FlushFailed)
     }
 
-    /// Returns a reference to an 8 KiB slot. An encrypted slot has an extra sector for the cipher's trailer.
+    /// Returns a reference to one of the file's fixed 8 KiB slots, which hold the superblocks and the pages of format
+    /// version 1. An encrypted slot has an extra sector for the cipher's trailer.
     pub fn slot(&self, number: u32, checksum: u32) -> BlobRef {
         let len = (PAGE_BYTES + self.cipher.map_or(0, |_| SECTOR_BYTES)) as u16;
         BlobRef { offset: u64::from(number) * u64::from(len), len, checksum, encoding: Encoding::Slot }
@@ -116,7 +117,8 @@ impl<D: PageDevice> BlobFile<D> {
         Ok(())
     }
 
-    /// Ensures, as long as the disk has space, that the spare extents exist and are not holes.
+    /// Ensures that the extents reserved for freeing space exist and have disk space allocated, as far as the disk
+    /// allows.
     pub async fn ensure_spare_extents(&self) -> Result<(), StoreError> {
         loop {
             let doubtful = self.extents.borrow().next_possible_hole();

@@ -21,7 +21,7 @@ use crate::signal::yield_now;
 
 /// The number of keys per node. It is small, because in a very large store each changed page rewrites a separate leaf.
 pub(super) const FANOUT: u64 = 64;
-/// Levels needed for 2^48 pages.
+/// The maximum height of the tree, which is enough for 2^48 pages.
 pub(super) const MAX_HEIGHT: u32 = 8;
 
 /// A key with its new entry, or with `None` to remove it.

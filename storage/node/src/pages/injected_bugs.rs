@@ -5,17 +5,17 @@ use super::store::PageStore;
 /// A bug to inject. It takes effect only in builds with the `injected-bugs` feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreBug {
-    /// A merged delta has only the new records.
+    /// Merging new log records into a page's delta loses the records that it already had.
     MergeDropsOlderRecords,
     /// The superblock is written before the blobs that it refers to are flushed.
     SuperblockBeforeFlush,
-    /// The cleaner drops a page that it cannot read.
+    /// Garbage collection drops a page that it cannot read.
     CleanerDropsCorruptPage,
     /// A commit that runs out of space frees the blobs that it would have replaced.
     FailedCommitFreesLiveBlobs,
     /// Space is freed although a reader may still look at it.
     ReadersIgnored,
-    /// The old index is freed before the new one is current.
+    /// During a format migration, the old index is freed before the new one is current.
     MigrationFreesEarly,
 }
 

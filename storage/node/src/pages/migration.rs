@@ -46,12 +46,12 @@ impl<D: PageDevice> BlobFile<D> {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Whether any version 1 slots remain.
+    /// Whether any pages are still stored in the 8 KiB slots of format version 1.
     pub fn is_migrating(&self) -> bool {
         self.file.extents.borrow().slot_bytes > 0
     }
 
-    /// Replaces the index if it is of version 1.
+    /// Rewrites the index in the current format, if it still has format version 1.
     pub(super) async fn migrate_index(&self) -> Result<(), StoreError> {
         let old = self.current.borrow().clone();
         if old.tree.fanout() == FANOUT {

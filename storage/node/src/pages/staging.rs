@@ -37,7 +37,7 @@ pub struct PageUpdate {
 }
 
 impl PageUpdate {
-    /// Creates an update that replaces a page with a sealed image.
+    /// Creates an update that replaces a page with a full image, which must already be sealed (in its stored form).
     pub fn image(sealed: &Page) -> Self {
         let (page, lsn) = (sealed.page_id(), sealed.lsn());
         let is_blank = sealed.is_blank() && sealed.bytes()[4..] == Page::blank(page, lsn).bytes()[4..];
@@ -54,7 +54,7 @@ impl PageUpdate {
         Self { action: UpdateAction::Remove, ..Self::discard(page, Lsn::ZERO) }
     }
 
-    /// Whether the update writes a delta.
+    /// Whether the update writes a delta, that is, log records to apply to the existing image.
     pub fn is_delta(&self) -> bool {
         self.delta.is_some()
     }
@@ -81,9 +81,9 @@ impl StagedUpdates {
 }
 
 impl<D: PageDevice> PageStore<D> {
-    /// Merges the records that follow a page's current entry into its delta, without reading the image. Returns `None`
-    /// if the page should get a new image instead. The update is valid for every store whose entry has the same
-    /// fingerprint.
+    /// Adds new log records to a page's delta (the records stored with its image), without reading the image. Returns
+    /// `None` if the page should get a new image instead. The update is valid for every page store whose entry has the
+    /// same fingerprint.
     ///
     /// # Errors
     /// `Corrupt` when the current delta is damaged.
@@ -118,7 +118,7 @@ impl<D: PageDevice> PageStore<D> {
         }))
     }
 
-    /// Compresses sealed images and stages them.
+    /// Compresses page images and writes them to free space, where they stay invisible until the commit.
     ///
     /// # Errors
     /// As [`PageStore::stage_updates`].
@@ -133,7 +133,8 @@ impl<D: PageDevice> PageStore<D> {
         self.stage_updates(staged, &updates).await
     }
 
-    /// Writes updates. Each replaces any update already staged for its page.
+    /// Writes page updates to free space, where they stay invisible until the commit. Each replaces any update already
+    /// staged for its page.
     ///
     /// # Errors
     /// `Full` when there is no space. Previously staged updates stay staged.

@@ -46,9 +46,9 @@ pub struct StoreOptions {
 /// How many pages a store has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PageCounts {
-    /// All pages, including discarded ones.
+    /// The number of stored pages, including those that were discarded and have no image.
     pub pages: u64,
-    /// The pages that have an image, that is, are not discarded.
+    /// The number of pages that have an image, that is, were not discarded.
     pub images: u64,
 }
 
@@ -60,20 +60,21 @@ impl PageCounts {
     }
 }
 
-/// The pages of one node. One task changes it, any number read.
+/// The store of one node's pages. One task changes it, and any number read it.
 pub struct PageStore<D> {
     pub(super) file: BlobFile<D>,
     pub(super) current: RefCell<Superblock>,
     pub(super) applied: RefCell<BTreeMap<SegmentId, Lsn>>,
-    /// The journal's newest entry for each page. The tree's entry for such a page may refer to freed space.
+    /// The index entries that are in the journal and not yet in the index tree, by page. The tree's entry for such a
+    /// page may refer to freed space.
     pub(super) journal: RefCell<BTreeMap<u64, PageEntry>>,
     /// The cache of index nodes, by file offset.
     pub(super) node_cache: RefCell<Lru<u64, Rc<EntryList>>>,
     pub(super) counts: Cell<PageCounts>,
     pub(super) sweep: Cell<Option<Sweep>>,
-    /// The commit sequence number at which a sweep last found nothing to move.
+    /// The commit sequence number at which garbage collection last found nothing to move.
     pub(super) last_empty_sweep: Cell<Option<u64>>,
-    /// False once the file system has reported that it does not support holes.
+    /// Whether holes can be punched in the file. False once the file system has reported that it does not support them.
     pub(super) can_punch: Cell<bool>,
     pub(super) bug: Option<StoreBug>,
     readers: Rc<RefCell<BTreeMap<u64, u32>>>,
@@ -234,8 +235,8 @@ impl<D: PageDevice> PageStore<D> {
         self.applied.borrow().get(&segment).copied().unwrap_or(Lsn::ZERO)
     }
 
-    /// Whether a tail segment is log-only: its records count as applied because they were trimmed, and its images do
-    /// not contain them.
+    /// Whether a segment keeps only its log. Such a tail segment drops old records without applying them, so its
+    /// applied LSN advances although its page images do not contain those records.
     pub fn is_log_only(&self, segment: SegmentId) -> bool {
         self.applied.borrow().get(&trim_key(segment)).is_some_and(|shed| *shed >= self.applied_lsn(segment))
     }
@@ -245,13 +246,14 @@ impl<D: PageDevice> PageStore<D> {
         self.counts.get()
     }
 
-    /// Returns the total size of the blobs that are current, staged or retained for a reader.
+    /// Returns the total size of the blobs that are current, written but not yet committed, or retained for a reader.
     pub fn live_bytes(&self) -> u64 {
         self.release_retired();
         self.file.extents.borrow().live_bytes
     }
 
-    /// Reads a page with its delta applied, verified and unsealed. Returns `None` if the page is not stored.
+    /// Reads a page, verifies it and applies the log records stored with it. Returns it unsealed (in its in-memory
+    /// form), or `None` if the page is not stored.
     ///
     /// # Errors
     /// `Corrupt` when the stored data is damaged. That is never reported as a missing page.
@@ -355,7 +357,7 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// Builds the unsealed page from an entry's image and delta.
+/// Builds a page in its in-memory form from its stored image and the log records stored with it.
 pub(super) fn assemble(
     id: PageId,
     entry: PageEntry,
@@ -376,7 +378,8 @@ pub(super) fn assemble(
     make().ok_or(StoreError::Corrupt(id))
 }
 
-/// Returns the key under which the table of applied LSNs stores the LSN up to which a segment has been trimmed.
+/// Returns the key for a segment's trimmed LSN, up to which its records were dropped without being applied. That LSN is
+/// stored in the table of applied LSNs.
 pub(crate) fn trim_key(segment: SegmentId) -> SegmentId {
     SegmentId::new(segment.get() | 1 << 63)
 }

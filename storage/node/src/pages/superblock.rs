@@ -17,13 +17,13 @@ const REFS_OFFSET: usize = 64;
 /// The maximum number of table and journal blobs that a superblock can refer to.
 pub(super) const MAX_REFS: usize = (PAGE_BYTES - REFS_OFFSET) / REF_BYTES;
 
-/// The root of the store's state as of one commit.
+/// The root of a page store's state as of one commit.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Superblock {
     /// The commit's sequence number. Zero for a new store.
     pub sequence: u64,
     pub tree: Tree,
-    /// The table of applied LSNs.
+    /// The blobs that hold the table of each segment's applied LSN.
     pub table: Vec<BlobRef>,
     /// The journal's blobs, oldest first. Their entries take precedence over the tree's.
     pub journal: Vec<BlobRef>,
@@ -82,7 +82,7 @@ impl Superblock {
     }
 }
 
-/// Whether `bytes` is a complete slot with this magic number and a valid checksum.
+/// Whether `bytes` is a complete 8 KiB slot with this magic number and a valid checksum.
 pub(super) fn is_valid_slot(bytes: &[u8], magic: &[u8; 4]) -> bool {
     bytes.len() == PAGE_BYTES && bytes[4..8] == *magic && crc32c::crc32c(&bytes[4..]) == u32_at(bytes, 0)
 }

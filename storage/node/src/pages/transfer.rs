@@ -49,9 +49,9 @@ impl<D: PageDevice> PageStore<D> {
         Ok(stored)
     }
 
-    /// Returns an entry's image and delta, and the `later` records up to `lsn`, as encoded [`PageParts`]. The caller
-    /// must hold a `StoreReadGuard` from before it got the entry. Returns `None` if a blob is damaged, or if the whole
-    /// page would be no larger than its parts.
+    /// Returns a page in parts for the reader to assemble: its stored image and delta, and the `later` records up to
+    /// `lsn`, encoded as [`PageParts`]. The caller must have held a `StoreReadGuard` since before it looked up `entry`.
+    /// Returns `None` if a blob is damaged, or if the whole page would be no larger than its parts.
     pub(crate) async fn read_parts(
         &self,
         page: PageId,
@@ -70,14 +70,15 @@ impl<D: PageDevice> PageStore<D> {
     }
 }
 
-/// Converts a page to the form in which a store would keep it.
+/// Converts a page to the compressed form in which a page store keeps it.
 pub fn to_stored_page(mut page: Page) -> StoredPage {
     page.set_checksum(page.page_id());
     let PageUpdate { page, lsn, image, .. } = PageUpdate::image(&page);
     StoredPage { page, lsn, image: image.map(to_wire_blob), delta: None }
 }
 
-/// Returns the sealed page with its delta applied, or `None` if it is damaged.
+/// Applies a stored page's delta to its image, and returns the result sealed (checksummed for storage). Returns `None`
+/// if the page is damaged.
 pub fn to_sealed_page(stored: &StoredPage) -> Option<Page> {
     let mut page = assemble_and_verify(stored)?;
     page.set_checksum(stored.page);

@@ -12,8 +12,8 @@ use crate::error::ShardError;
 use crate::log::tail_cache::FilledPage;
 
 impl<S: Storage> Shard<S> {
-    /// Whether a bulk load has filled pages that are ready to be stored, with their records within the coalescing
-    /// limit.
+    /// Whether a bulk load has filled pages whose images can be written now, because their records may already be
+    /// coalesced.
     pub(super) fn are_filled_pages_due(&self) -> bool {
         let Some(last) = self.log.last_filled_page().filter(|_| !self.reclaim.is_disk_low.get()) else {
             return false;

@@ -18,7 +18,8 @@ use super::read_loop::ReadJob;
 use super::receiver::{StagedPages, StagingJob};
 use super::{LOCAL_PEERS, Shard};
 
-/// For each this many protection groups, one more gossip round passes between two publications of the segment statuses.
+/// Segment statuses are published less often on a large shard: the interval grows by one gossip round per this many
+/// protection groups.
 const GROUPS_PER_PUBLISH_ROUND: u64 = 512;
 
 /// Buffers for records and pages in transit between the disk and a peer. No protocol decision depends on them.
@@ -27,7 +28,7 @@ pub(super) struct TransferBuffers {
     pub(super) listings: RefCell<ListingCache>,
     pub(super) read_ahead: RefCell<BTreeMap<TransferId, DonorReadAhead>>,
     pub(super) staging_jobs: RefCell<VecDeque<StagingJob>>,
-    /// The staged pages of incoming transfers, by node slot and segment.
+    /// The received but uncommitted pages of incoming transfers, by node slot and segment.
     pub(super) staged: RefCell<BTreeMap<(usize, SegmentId), StagedPages>>,
 }
 

@@ -24,8 +24,8 @@ use crate::time_slice::yield_if_due;
 /// For each protection group in a chunk, the highest LSN that may be coalesced into images.
 type CoalesceLimits = BTreeMap<PgId, Lsn>;
 
-/// How many images a node in its own process writes per periodic tick when it is idle. The limit exists because it
-/// cannot see whether an engine on the same machine is busy.
+/// How many page images an idle storage node process writes per periodic tick. The limit exists because the node cannot
+/// detect whether an engine on the same machine is busy.
 const IDLE_IMAGES_PER_TICK: usize = 1024;
 
 /// The number of a chunk's index entries examined before yielding to the shard's other work.
@@ -34,7 +34,7 @@ const ENTRIES_PER_YIELD: usize = 512;
 /// The reason for coalescing a chunk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CoalesceReason {
-    /// The log has reached its coalescing threshold, or is out of space.
+    /// The log has reached the number of full chunks at which coalescing starts, or is out of space.
     LogPressure,
     /// Coalescing is optional, and may write up to this many images.
     Opportunistic(usize),
@@ -42,11 +42,11 @@ pub(super) enum CoalesceReason {
 
 /// The reason why the oldest chunk cannot be coalesced yet.
 pub(super) enum CoalesceBlocker {
-    /// VDL and the read floor are not known to have reached this LSN.
+    /// The VDL and the read floor are not yet known to have reached this LSN.
     Positions(Lsn),
     /// Every segment of a protection group is missing records.
     Gap,
-    /// A page transfer to a peer has pinned an LSN below the one that the images would have to reach.
+    /// A page transfer to a peer needs pages as of an LSN below the one that the images would have to reach.
     Pin,
 }
 
@@ -54,7 +54,8 @@ pub(super) enum CoalesceBlocker {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutOfOrderRecords {
     Retained,
-    /// They were dropped. Any that remain are still waiting for log space, and no part of them is in the chunk.
+    /// The out-of-order records were dropped. Any that remain are still waiting for log space, so none of them is in
+    /// the chunk being coalesced.
     Dropped,
 }
 
@@ -146,7 +147,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns how many more pages a node that is alone in its shard may write before the next periodic tick.
+    /// Returns how many more page images idle coalescing may write before the next periodic tick. Applies only to a
+    /// node that is alone in its shard.
     fn remaining_idle_budget(&self) -> Option<usize> {
         let ticks = self.handle.periodic_ticks();
         if self.idle_coalesce_budget.get().0 != ticks {
@@ -155,9 +157,8 @@ impl<S: Storage> Shard<S> {
         Some(self.idle_coalesce_budget.get().1).filter(|left| *left > 0)
     }
 
-    /// Recycles the full chunks whose contents are all stored elsewhere too, such as those left by a short-lived
-    /// process. The newest full chunk is kept, in case a node's state at the start of the current generation becomes
-    /// corrupt.
+    /// Recycles the full chunks whose contents are all stored elsewhere, such as those left by a short-lived process.
+    /// The newest full chunk is kept, in case the node states at the start of the current chunk become corrupt.
     fn recycle_obsolete_chunks(&self) {
         let mut full = self.log.full_chunks();
         full.pop();
@@ -243,8 +244,8 @@ impl<S: Storage> Shard<S> {
             || self.log.full_chunks().first().is_some_and(|chunk| is_pinned(chunk))
     }
 
-    /// Removes log-only segments, which get no images, from `limits`. Returns whether they have trimmed all their valid
-    /// records in the chunk.
+    /// Removes from `limits` the segments that keep only their log and get no page images. Returns whether those
+    /// segments have dropped all their valid records in the chunk.
     fn exclude_log_only(&self, chunk: &Chunk, limits: &mut CoalesceLimits, reason: CoalesceReason) -> bool {
         let mut is_shed = true;
         for (pg, _, high) in chunk
@@ -262,7 +263,8 @@ impl<S: Storage> Shard<S> {
         is_shed
     }
 
-    /// Persists newer positions that arrived with records for which there is no space, ahead of those records.
+    /// Persists the newer VDL and read floor that arrived with records for which the log has no space, without waiting
+    /// for those records. The new values may allow space to be freed.
     fn persist_received_positions(&self) {
         for (slot, node) in self.nodes.iter().enumerate() {
             for core in node.segments.borrow_mut().values_mut() {
@@ -275,8 +277,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the out-of-order records. They keep the log full, while filling the gap that they wait for also needs log
-    /// space.
+    /// Drops the records that arrived after a gap in their segment's log. They keep the log full, while filling the gap
+    /// also needs log space.
     fn drop_out_of_order_records(&self) {
         let mut any = false;
         for node in &self.nodes {
@@ -295,8 +297,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the coalescing limit of each protection group in the chunk, provided that the limits cover the whole
-    /// chunk.
+    /// Returns the LSN up to which each protection group in the chunk may be coalesced, or the reason why some of the
+    /// chunk's records cannot be coalesced yet.
     ///
     /// A segment that is behind the other segments in the shard does not block them. It receives their images, and
     /// continues from there.
@@ -329,7 +331,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns a protection group's highest SCL among the nodes with usable page stores, or `None` if no node holds the
-    /// group. Returns `Gap` if some node has records up to `high` that are beyond all those SCLs.
+    /// group. Returns `MissingRecords` if some node has records up to `high` that are beyond all those SCLs.
     pub(super) fn highest_scl(
         &self,
         pg: PgId,
@@ -356,8 +358,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the LSN up to which, by this node's state, no recovery can truncate the group's records and no reader
-    /// needs an older page version. Returns `None` if the node takes no part in the group's images.
+    /// Returns the highest LSN that a protection group's page images may contain, according to this node: no recovery
+    /// can truncate records up to it, and no reader needs an older page version. Returns `None` if the node's segment
+    /// is absent, retired or behind the existing images.
     pub(super) fn stable_lsn(&self, node: &Node<S>, pg: PgId) -> Option<Lsn> {
         let (by_group, segments) = (node.by_group.borrow(), node.segments.borrow());
         let core = by_group.get(&pg).and_then(|segment| segments.get(segment))?;
@@ -378,11 +381,11 @@ impl<S: Storage> Shard<S> {
         Some(if is_recovering && is_short() { persisted } else { persisted.min(floor) })
     }
 
-    /// Returns the pages with records in the chunk, and each protection group's applied LSN once those pages reach
-    /// their limits, which is the group's last valid record in the chunk.
+    /// Returns the pages that must be written to coalesce a chunk. Also returns each protection group's applied LSN
+    /// after that, which is the group's last valid record in the chunk.
     ///
-    /// A gap that was filled late, or a repair, puts records with lower LSNs in later chunks. Their pages must be
-    /// updated too before the applied LSN can advance.
+    /// A gap that was filled late, or a repair, puts records with lower LSNs in later chunks. Their pages are included,
+    /// because the applied LSN cannot advance without them.
     async fn pages_to_coalesce(
         &self,
         chunk: &std::rc::Rc<Chunk>,
@@ -448,8 +451,9 @@ impl<S: Storage> Shard<S> {
         core.map_or(Lsn::ZERO, SegmentCore::scl)
     }
 
-    /// Records the page stores' commit sequence numbers in the log, and waits for that. Required before recycling
-    /// records that an older superblock would need.
+    /// Writes the page stores' commit sequence numbers to the log, and waits until they are durable. Required before a
+    /// chunk is recycled, so that a store that later falls back to an older superblock is detected as lacking that
+    /// chunk's records.
     pub(super) async fn log_store_commits(&self) {
         if !self.is_running.get() || self.closed.get() {
             // The state at the start of the next generation will record them.

@@ -26,10 +26,10 @@ const VERSION: u32 = 2;
 pub struct ShardIdentity {
     /// The log's random ID.
     pub log_id: u64,
-    /// Bytes of a chunk of the log.
+    /// The size of a log chunk.
     pub chunk_bytes: usize,
-    /// The nodes, each with the random ID of its page store. A lost store is replaced under a new ID, so that an old
-    /// file is never mistaken for it.
+    /// The nodes, each with the random ID of its page store. A damaged store is replaced under a new ID, so that an old
+    /// file is never mistaken for the new one.
     pub nodes: Vec<(NodeId, u64)>,
     /// The number of page stores. The first nodes have one each, and the others share these round-robin.
     pub stores: usize,
@@ -116,7 +116,7 @@ impl<S: Storage> Shard<S> {
     /// scratch.
     ///
     /// # Errors
-    /// `Exists`, or when the storage fails.
+    /// `AlreadyExists`, or when the storage fails.
     ///
     /// # Panics
     /// When the identity has no nodes or too many, or its chunk size is too small or unaligned.

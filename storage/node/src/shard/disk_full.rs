@@ -37,11 +37,11 @@ impl<S: Storage> Shard<S> {
         self.notify_out_of_space(DISK_FULL_NOTICE);
     }
 
-    /// Unlocks reserved space if the writer requests it. While it is unlocked, the writer sends only records that free
-    /// space.
+    /// Allows the use of reserved space if the message requests it. While that is allowed, the writer sends only
+    /// records that free space.
     ///
-    /// The log's own reserve is used first. The disk's reserve may be shared with other nodes, and could run out before
-    /// a quorum has stored the records.
+    /// The log's reserved chunks are used first. The disk's reserved space may be shared with other nodes, and could
+    /// run out before a quorum has stored the records.
     pub(super) fn unlock_reserve_if_requested(&self, message: &Message) {
         if !matches!(message, Message::StatusRequest(ask) if ask.request == USE_RESERVE_REQUEST) {
             return;
@@ -57,14 +57,15 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether the log's reserve is unlocked, so that records may use most of one reserved chunk.
+    /// Whether a writer has recently requested the use of reserved space, so that its records may use most of one of
+    /// the log's reserved chunks.
     pub(super) fn is_log_reserve_unlocked(&self) -> bool {
         let asked_at = self.reclaim.reserve_requested_at.get();
         asked_at.is_some_and(|nudge| self.handle.periodic_ticks() < nudge + USE_RESERVE_DURATION.as_secs())
     }
 
-    /// Whether the page files have used part of the disk's reserve. Records then get no new chunk, not even a free one,
-    /// because its space is needed to restore the reserve.
+    /// Whether the page files have grown into the disk space that is normally kept free. No new chunk is then started
+    /// for writers' records, not even a free one, because free chunks must be deleted to restore that space.
     pub(super) fn is_reserve_overdrawn(&self) -> bool {
         self.storage.reserve().is_some_and(|reserve| reserve.is_overdrawn())
     }

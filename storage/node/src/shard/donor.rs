@@ -1,7 +1,7 @@
 //! Sends page images to a peer that is too far behind to catch up from this node's log.
 //!
-//! `CatchUp` decides when a message is served, and holds the pin. The read loop materialises the pages here, one
-//! message ahead.
+//! `CatchUp` decides when a message is sent, and keeps the images from advancing beyond the transfer's LSN. The read
+//! loop materialises the pages here, one message ahead.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -20,7 +20,8 @@ use crate::log::changed::ChangedPages;
 use crate::pages::error::StoreError;
 use crate::pages::transfer::to_stored_page;
 
-/// The maximum number of pages in a message. It is also limited to an eighth of the page cache's size.
+/// The maximum number of pages in one message of a page transfer. The number is also limited to an eighth of the page
+/// cache's size.
 const MAX_MESSAGE_PAGES: usize = 128;
 /// The maximum number of pages in a message that need log records applied, which is much slower than reading an image.
 const MAX_MATERIALISED_PAGES: usize = 32;
@@ -37,7 +38,8 @@ const MAX_RECORD_CATCH_UP_CHUNKS: usize = 8;
 pub(super) struct DonorReadAhead {
     /// The message after the one that was sent last.
     message: Option<Images>,
-    /// An LSN, and the next pages that have records in the log, up to that LSN, which are not in their images yet.
+    /// The next pages to send that have log records which are not in their images yet, and the LSN up to which the log
+    /// was searched.
     in_log: Option<(Lsn, Rc<ChangedPages>)>,
 }
 
@@ -58,8 +60,8 @@ impl<S: Storage> Shard<S> {
         self.process_outputs(slot, core);
     }
 
-    /// Whether a peer that is missing the records above `above` should be sent pages instead, because the already
-    /// coalesced records span many chunks, even though they are still in the log.
+    /// Whether a peer that is missing the records above `above` should be sent pages instead of records. That is when
+    /// the missing records that have already been coalesced span many log chunks.
     pub(super) fn is_far_behind(&self, pg: PgId, above: Lsn, coalesced: Lsn) -> bool {
         above < coalesced
             && self.log.chunks_overlapping(pg, above, coalesced).len() > MAX_RECORD_CATCH_UP_CHUNKS
@@ -103,8 +105,9 @@ impl<S: Storage> Shard<S> {
         Ok(made.map(|(images, next_page)| Images { images: PageImages::Stored(images), next_page, ..offer }))
     }
 
-    /// Returns the images for one message, and the page at which the next message starts. Returns `None` if they are
-    /// damaged or no longer available at the requested LSN; the peer then retries or uses another donor.
+    /// Returns the page images for one message of a transfer, and the page at which the next message starts. Returns
+    /// `None` if they are damaged or no longer available at the requested LSN; the peer then retries or requests them
+    /// from another node.
     async fn collect_images(
         &self,
         slot: usize,
@@ -165,8 +168,9 @@ impl<S: Storage> Shard<S> {
         Ok(Some((images, (stop < end).then(|| PageId::new(stop)))))
     }
 
-    /// Returns the pages that the receiver is missing, in order, as of an LSN that no image has passed. Pages without
-    /// records in the log are read together through the bulk read path. An error includes the page that caused it.
+    /// Reads the pages that the receiving peer is missing, in order, as of the transfer's LSN. No stored image may be
+    /// newer than that LSN. Pages without records in the log are read together through the bulk read path. An error
+    /// includes the page that caused it.
     async fn read_transfer_pages(
         &self,
         slot: usize,
@@ -204,8 +208,8 @@ impl<S: Storage> Shard<S> {
         Ok(images)
     }
 
-    /// Returns the pages with records above the applied LSN and at or below the transfer's LSN, starting at the offer's
-    /// first page. Looks up enough for several messages.
+    /// Returns the pages that have log records above the applied LSN and at or below the transfer's LSN, starting at
+    /// the first page of `offer`. Looks up enough for several messages.
     async fn changed_in_log(
         &self,
         slot: usize,

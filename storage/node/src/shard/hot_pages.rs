@@ -20,9 +20,10 @@ use super::page_updates::ImageTarget;
 use crate::error::ShardError;
 use crate::log::page_hash::PageHash;
 
-/// A page with this many records above its image gets a new image.
+/// A page gets a new image when it has this many log records that are newer than its stored image.
 const LONG_CHAIN: u32 = 512;
-/// With this many records, a page's image is urgent, and coalescing does not pause before it.
+/// When a page has this many log records that are newer than its stored image, a new image is urgent, and coalescing
+/// does not pause until it is written.
 const OVERDUE_CHAIN: u32 = 16 * LONG_CHAIN;
 /// While writes are arriving, a read must apply at least this many records to justify storing an image. Fewer are
 /// cheaper to apply again.
@@ -35,13 +36,14 @@ const IMAGE_BATCH_PAGES: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct HotPages {
     records: HashMap<PageId, u32, PageHash>,
-    /// The pages whose record chain has reached `LONG_CHAIN`.
+    /// The pages that have at least `LONG_CHAIN_RECORDS` log records newer than their images.
     long: Vec<PageId>,
-    /// Whether any page's record chain has reached [`OVERDUE_CHAIN`].
+    /// Whether any page has at least [`URGENT_CHAIN_RECORDS`] log records newer than its image.
     pub(super) is_overdue: bool,
-    /// Pages that a read has applied records to since their last image.
+    /// The pages to which one read has had to apply log records since their last image was written.
     read_once: HashSet<PageId, PageHash>,
-    /// The pages materialised by a second such read, which only need to be stored as images.
+    /// The pages to which a second read has had to apply log records. They are kept as that read built them, ready to
+    /// be stored as images.
     materialised: BTreeMap<PageId, Page>,
 }
 
@@ -61,7 +63,7 @@ impl HotPages {
         !self.materialised.is_empty()
     }
 
-    /// Takes the page as materialised by a read, if its LSN makes it usable as the new image.
+    /// Removes and returns the version of a page that a read has built, if its LSN makes it usable as the new image.
     pub(super) fn take_materialised(&mut self, page: PageId, target: ImageTarget) -> Option<Page> {
         self.materialised.remove(&page).filter(|made| (target.needed..=target.limit).contains(&made.lsn()))
     }
@@ -72,7 +74,7 @@ impl HotPages {
         self.read_once.remove(&page);
     }
 
-    /// Takes the pages with long record chains, and resets their counts.
+    /// Returns the pages that have many log records newer than their images, and resets their counts.
     fn take_long_chains(&mut self) -> Vec<PageId> {
         let mut long = std::mem::take(&mut self.long);
         self.is_overdue = false;
@@ -102,8 +104,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Whether a read that needs this many records will lead to a new image, so that the page must be materialised on
-    /// this node.
+    /// Whether the node should apply `records` log records to a page itself, rather than send them to the reader. It
+    /// should if the result will be stored as a new image.
     pub(super) fn should_apply_for_read(&self, page: PageId, records: usize) -> bool {
         records >= MIN_READ_CHAIN
             || self.hot_pages.borrow().read_once.contains(&page) && !self.handle.has_recent_writes()
@@ -117,7 +119,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Writes images of the pages with long record chains, up to the coalescing limit.
+    /// Writes new images of the pages that have many log records, up to the highest LSN that may be coalesced.
     pub(super) async fn store_hot_pages(&self) -> Result<(), ShardError> {
         let long = self.hot_pages.borrow_mut().take_long_chains();
         let made: Vec<(PageId, Lsn)> =

@@ -22,10 +22,10 @@ use crate::time_slice;
 
 /// A lower bound on the size of a record.
 const MIN_RECORD_BYTES: usize = 16;
-/// The maximum total number of entries, of 48 bytes each, in cached listings. The newest listing is cached regardless
-/// of its length.
+/// The maximum total number of entries, of 48 bytes each, in cached lists of record locations. The newest list is
+/// cached regardless of its length.
 const MAX_CACHED_ENTRIES: usize = 1 << 21;
-/// A cached listing is dropped if it has not been used for this long.
+/// A cached list of record locations is dropped if it has not been used for this long.
 const CACHE_TTL_MS: u64 = 6_000;
 
 /// The locations of consecutive records. Their chunks are not recycled while this exists.
@@ -47,7 +47,7 @@ impl RecordListing {
     }
 }
 
-/// A listing cached between two requests. It does not keep its chunks from being recycled.
+/// A list of record locations, cached between two requests of a peer. It does not keep its chunks from being recycled.
 struct CachedListing {
     segment: SegmentId,
     after: Lsn,
@@ -56,8 +56,8 @@ struct CachedListing {
     entries: VecDeque<(usize, IndexEntry)>,
 }
 
-/// The unsent remainders of listings, oldest first. They end at or below the SCL, so no new record can fall within
-/// them.
+/// Caches the locations of records that were found for a peer but not sent yet, oldest list first. The lists end at or
+/// below the SCL, so no new record can fall within them.
 #[derive(Default)]
 pub(super) struct ListingCache(VecDeque<CachedListing>);
 
@@ -81,8 +81,9 @@ impl ListingCache {
         }
     }
 
-    /// Takes the cached listing that continues after LSN `after`, unless one of its chunks has been recycled. Another
-    /// node may have served some of the requests in between.
+    /// Removes and returns the cached record locations that continue after LSN `after`, unless one of their chunks has
+    /// been recycled. `after` may lie within the cached list, because another node may have served some of the peer's
+    /// requests.
     pub(super) fn take(&mut self, segment: SegmentId, after: Lsn) -> Option<RecordListing> {
         let covers = |kept: &CachedListing| {
             kept.segment == segment

@@ -42,9 +42,9 @@ pub(super) enum MaterialiseError {
     DamagedBlock(Box<RecordLocation>),
     /// A record is missing, or cannot be applied.
     BrokenChain,
-    /// The node's page store is lost, and is being rebuilt.
+    /// The node's page store is damaged beyond use, and is being rebuilt.
     LostStore,
-    /// The segment is a tail, and has trimmed its records in the meantime.
+    /// The segment is a tail (log-only) segment, and has dropped the needed records in the meantime.
     Trimmed,
     /// A shard-wide error that is not specific to this page.
     Shard(ShardError),
@@ -102,8 +102,8 @@ impl<S: Storage> Shard<S> {
         segment.map_or(Lsn::ZERO, |segment| node.store.borrow().applied_lsn(segment))
     }
 
-    /// Returns the cached page if it can be brought up to `upto`. One older than the applied LSN cannot, because the
-    /// records that it needs may have been recycled.
+    /// Returns the cached version of a page, if applying log records can bring it to `upto`. A version older than the
+    /// applied LSN is unusable, because the records that it needs may have been recycled.
     pub(super) fn cached_page(&self, page: PageId, contained: Lsn, upto: Lsn) -> Option<Rc<CachedPage>> {
         self.cache
             .borrow_mut()
@@ -173,8 +173,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Applies the node's untruncated records in `(above, upto]`, and also returns how many there were. A record that
-    /// the log has only for another node counts as lost, because a segment is read only in ranges where it is complete.
+    /// Applies the node's untruncated records in `(above, upto]` to a page, and also returns how many there were. A
+    /// segment is read only where it has every record, so a record that the log has only for another node counts as
+    /// lost.
     pub(super) async fn apply_records(
         &self,
         work: &PageWork,
@@ -381,7 +382,7 @@ fn block_address(location: &RecordLocation, slot: usize) -> BlockAddress {
 struct BlockReadAhead {
     /// One record location in each block, in the order in which the blocks are needed.
     planned: Vec<RecordLocation>,
-    /// The index in `planned` of the first block that has not been read.
+    /// The index in `planned_reads` of the first block that has not been read.
     next: usize,
     /// The most recently read blocks, with `None` for those that were damaged.
     blocks: BTreeMap<BlockAddress, Option<Rc<BlockCopy>>>,

@@ -14,18 +14,19 @@ use crate::error::ShardError;
 
 /// How long coalescing runs between two pauses.
 const RUN_TIME: Duration = Duration::from_millis(1);
-/// The length of a pause while the log is below its coalescing threshold.
+/// The longest pause of coalescing, used while the log has no backlog of chunks to coalesce.
 const MAX_PAUSE: Duration = Duration::from_millis(16);
-/// At or above this log fill, in thousandths, coalescing does not pause.
+/// Coalescing no longer pauses for other threads when the log is this full, in thousandths.
 const UNPACED_PERMILLE: u16 = 500;
 /// CPU contention is measured over periods of at least this length.
 const PERIOD: Duration = Duration::from_millis(50);
-/// The CPUs count as contended if the thread waited for one for at least the period divided by this.
+/// The CPUs count as contended if the thread spent at least one part in this many of a measurement period waiting for a
+/// CPU.
 const CONTENTION_DIVISOR: u32 = 8;
 
 /// The operating system services that a shard needs to pace its coalescing.
 pub trait Scheduler: Send + Sync {
-    /// A monotonic clock.
+    /// Returns the time on a monotonic clock.
     fn now(&self) -> Duration;
 
     /// Returns the total time that the calling thread has spent waiting for a CPU.
@@ -35,7 +36,7 @@ pub trait Scheduler: Send + Sync {
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
 }
 
-/// The priority of writing page images. `Low` work may be paced.
+/// The priority of writing page images. `Low` work pauses while other threads need the CPUs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     Normal,
@@ -46,7 +47,7 @@ pub(super) enum Priority {
 pub(super) struct Pacing {
     /// When coalescing may pause next.
     run_until: Duration,
-    /// The start of the current period. The next two fields are the totals at that time.
+    /// The start of the current period over which CPU contention is measured.
     period_start: Duration,
     run_queue_time: Duration,
     appended_bytes: u64,

@@ -20,26 +20,29 @@ use crate::pages::store::MAX_CONCURRENT_READS;
 use crate::signal::yield_now;
 use crate::time_slice::yield_if_due;
 
-/// Updates are written to the stores when they reach this size, or `STAGE_PAGES` pages.
+/// Pending page updates are written to the page stores when they reach this size, or `STAGE_BATCH_PAGES` pages.
 const STAGE_BYTES: usize = 128 << 10;
 const STAGE_PAGES: usize = 1024;
-/// A page with more new records than this gets an image instead of a delta.
+/// A page with more new log records than this gets a new image, instead of having the records stored with its old image
+/// as a delta.
 const MAX_DELTA_RECORDS: usize = 32;
-/// The task yields to the shard's other work after each image compressed inline, and otherwise after this many pages.
+/// The number of pages processed before yielding to the shard's other work. The task also yields after each image that
+/// it compresses on its own thread.
 const PAGES_PER_YIELD: usize = 8;
 
 /// While coalescing a chunk, pages with scattered records in up to this many later chunks may be updated too.
 const LOOK_AHEAD_CHUNKS: usize = 16;
-/// At or above this log fill, in thousandths, coalescing does not look ahead, because commits may be waiting for the
-/// chunk.
+/// When the log is this full, in thousandths, coalescing a chunk no longer includes pages from later chunks, because
+/// commits may be waiting for the chunk to be freed.
 const MAX_FILL_TO_LOOK_AHEAD: u16 = 950;
 
 /// The result of writing page images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum UpdateOutcome {
-    /// Every node with a usable store has all the updates.
+    /// Every node with a usable page store has all the updates.
     Complete,
-    /// Space or the image budget ran out, or a page has no undamaged copy. The records are still needed.
+    /// Some updates were not written, because space or the allowed number of images ran out, or a page has no undamaged
+    /// copy. The log records are still needed.
     Incomplete,
 }
 
@@ -55,7 +58,8 @@ pub(super) struct ImageTarget {
 
 /// The state of one pass of writing page updates to the stores.
 struct UpdatePass {
-    /// The staged updates of each node, or `None` if its store is lost or owned by another node.
+    /// The written but uncommitted updates of each node, or `None` if its page store is unusable or is updated by
+    /// another node.
     staged: Vec<Option<StagedUpdates>>,
     updates: Vec<PageUpdate>,
     bytes: usize,
@@ -66,7 +70,7 @@ struct UpdatePass {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Brings these pages up to their limits on every node, and records the applied LSNs in the same commit. After
+    /// Brings these pages up to their target LSNs on every node, and records the applied LSNs in the same commit. After
     /// `max_images` updates it commits those, and leaves the rest for later. It continues past pages that cannot be
     /// materialised, so that one pass finds all damage and the next has only those pages left.
     pub(super) async fn update_pages(
@@ -173,9 +177,9 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Computes the update that brings a page to its limit, unless all stores are already up to date. Uses the first
-    /// node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to date does
-    /// not imply that the others are: a crash may have come between their commits, or one may have been full.
+    /// Computes the update that brings a page to its target LSN, unless all page stores are already up to date. Uses
+    /// the first node with undamaged copies, since nodes at the same LSN hold identical bytes. One store being up to
+    /// date does not imply that the others are: a crash may have come between their commits, or one may have been full.
     async fn compute_update(&self, page: PageId, target: ImageTarget) -> Result<ComputedUpdate, ShardError> {
         let ImageTarget { pg, limit, .. } = target;
         let mut any_damage = false;
@@ -231,8 +235,8 @@ impl<S: Storage> Shard<S> {
         Ok(true)
     }
 
-    /// Computes a page's update from one node, for stores that agree on the page. The old image is read only if a new
-    /// one is needed.
+    /// Computes a page's update from one node's data. All page stores must have the same version of the page. The old
+    /// image is read only if a new one is needed.
     async fn compute_update_from(
         &self,
         slot: usize,
@@ -264,7 +268,7 @@ impl<S: Storage> Shard<S> {
         Ok(if count > 0 { ComputedUpdate::Image(image) } else { ComputedUpdate::UpToDate })
     }
 
-    /// Materialises the page at the target's limit from one node's image and records.
+    /// Materialises a page as of `target.max_lsn` from one node's image and log records.
     async fn image_from(
         &self,
         slot: usize,
@@ -330,8 +334,8 @@ impl<S: Storage> Shard<S> {
         Ok(outcome)
     }
 
-    /// Notifies segments of the LSNs that their durable images now contain, whether from their own records or from
-    /// another node's.
+    /// Notifies segments of the LSNs up to which their durable page images now contain all records, whether the images
+    /// were built from their own records or from another node's.
     pub(super) fn notify_applied(&self, applied: Vec<(SegmentId, Lsn)>) {
         for (segment, lsn) in applied {
             let Some(slot) = self.slot_of_segment(segment) else { continue };
@@ -356,8 +360,8 @@ impl<S: Storage> Shard<S> {
         contained.max().unwrap_or(Lsn::ZERO)
     }
 
-    /// Combines the results of an operation on all nodes' stores. Nodes are independent: one store being full or lost
-    /// does not affect the others.
+    /// Combines the results of an operation on all nodes' page stores. One store being full or unusable does not affect
+    /// the others.
     fn combine_store_results<T>(
         &self,
         results: Vec<Result<T, StoreError>>,
@@ -382,7 +386,7 @@ impl<S: Storage> Shard<S> {
         Ok((outcome, done))
     }
 
-    /// Marks a node's page store as lost. The node serves no pages until the store has been rebuilt.
+    /// Marks a node's page store as damaged beyond use. The node serves no pages until the store has been rebuilt.
     pub(super) fn mark_store_lost(&self, slot: usize) {
         let node = &self.nodes[slot];
         if node.needs_rebuild.replace(true) {
@@ -417,9 +421,9 @@ impl<S: Storage> Shard<S> {
 enum ComputedUpdate<Image = Page> {
     Image(Image),
     Delta(PageUpdate),
-    /// The stores are already up to date.
+    /// The page stores already have a recent enough version of the page.
     UpToDate,
-    /// Every node's copies are damaged.
+    /// The page cannot be built, because every node's copies are damaged.
     Unrecoverable,
 }
 

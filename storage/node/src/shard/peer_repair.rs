@@ -31,7 +31,7 @@ pub(super) struct PageRepair {
     pg: PgId,
     /// The peer's page must contain every record up to this LSN.
     needed: Lsn,
-    /// The sealed page received from a peer, and the LSN up to which it is complete.
+    /// The page received from a peer, in its stored form, and the LSN up to which it is complete.
     received: Option<(Page, Lsn)>,
 }
 
@@ -58,8 +58,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Requests the damaged pages from this round's peers. The request ID carries the LSN up to which the response must
-    /// be complete.
+    /// Requests the damaged pages from the peers of this gossip round. The request ID carries the LSN up to which the
+    /// response must be complete.
     pub(super) fn request_repair_pages(&self, round: u64) {
         let (by_group, segments) = (self.nodes[0].by_group.borrow(), self.nodes[0].segments.borrow());
         for (page, wanted) in self.peer_repairs.borrow().iter().take(MAX_PAGES_PER_ROUND) {
@@ -95,7 +95,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Stores the pages received from peers as images, where the coalescing limit allows it.
+    /// Stores the pages received from peers as images, unless a page is newer than the highest LSN that may be
+    /// coalesced.
     pub(super) async fn store_repair_pages(&self) -> Result<(), ShardError> {
         if self.peer_repairs.borrow().is_empty() {
             return Ok(());

@@ -10,7 +10,8 @@ use crate::log::compression::BlockCompressor;
 use crate::log::entry::CopySet;
 use crate::log::ring::{MAX_RETAINED_CAPACITY, WriteGroup};
 
-/// How many queued writes are searched for an identical one from another node.
+/// How many of the most recently queued log writes are searched for an identical write from another node, with which a
+/// new write can be merged.
 const LOOK_BACK: usize = 8;
 
 /// A write requested by segment state machines, and the nodes that share it.
@@ -20,27 +21,27 @@ pub struct PendingWrite {
     pub content: WriteContent,
     /// The nodes that share the write, by slot.
     pub copies: CopySet,
-    /// The segment for each node slot.
+    /// The segment that requested the write on each node, by the node's slot (index) in the shard.
     pub segments: [SegmentId; MAX_NODES],
-    /// For each node slot, the token to report when the write is durable.
+    /// The token to report to each node when the write is durable, by the node's slot (index) in the shard.
     pub tokens: [u64; MAX_NODES],
 }
 
 /// The data of a pending log write.
 #[derive(Clone, Debug)]
 pub enum WriteContent {
-    /// Records with their positions, or positions alone.
+    /// Log records with the VDL and other positions that were sent with them, or those positions alone.
     Records {
         /// The segments' protection group.
         pg: PgId,
-        /// The records.
+        /// The log records, or `None` if only positions such as the VDL are written.
         batch: Option<RecordBatch>,
-        /// The positions that are logged with the records.
+        /// The VDL, read floor and other positions that are logged with the records.
         positions: Positions,
     },
-    /// Node state items: a segment's control state, possibly with a history, or the state of the page store.
+    /// Node state: a segment's control state, possibly with its truncation history, or the state of the page store.
     Items {
-        /// The encoded items.
+        /// The encoded node state items.
         items: Vec<u8>,
         /// The reason for writing the items.
         reason: ItemsReason,
@@ -61,15 +62,15 @@ pub enum ItemsReason {
 /// A write that has become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CompletedWrite {
-    /// A new segment's state.
+    /// A new segment's initial state is durable.
     Created(usize, SegmentId),
-    /// Positions of a segment, without records.
+    /// A segment's VDL and other positions, written without records, are durable.
     Positions(usize, SegmentId, PersistToken),
-    /// Records of a segment.
+    /// A segment's log records are durable.
     Records(usize, SegmentId, PersistToken),
-    /// A segment's control state.
+    /// A segment's control state is durable.
     Control(usize, SegmentId, ControlToken),
-    /// The record of a commit of a node's page store.
+    /// The log entry that records a commit of a node's page store is durable.
     StoreCommit(usize),
 }
 
@@ -86,7 +87,8 @@ impl CompletedWrite {
         }
     }
 
-    /// Whether this completion, which sorts after `other`, implies `other`.
+    /// Whether this completed write makes it unnecessary to report the earlier write `other`, because both are of the
+    /// same kind and segment.
     #[inline]
     pub fn supersedes(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
@@ -98,9 +100,9 @@ impl CompletedWrite {
 /// space.
 #[derive(Default)]
 pub struct PendingWrites {
-    /// Writes of control state, and of positions without records.
+    /// Pending writes of control state, and of positions such as the VDL without records. They are written first.
     urgent: VecDeque<PendingWrite>,
-    /// Records, with the positions they came with.
+    /// Pending writes of log records, with the VDL and other positions that they came with.
     records: VecDeque<PendingWrite>,
     /// The writes that an earlier attempt had no space for. They go before other records. Some records of a write may
     /// already be in the log.
@@ -108,14 +110,15 @@ pub struct PendingWrites {
     pub(super) compressor: BlockCompressor,
 }
 
-/// Pending writes that are being written together, and their write groups.
+/// Pending writes that go to the log together, split into write groups (the units that the log appends).
 #[derive(Debug, Default)]
 pub struct WriteBatch {
     /// The write groups, in order.
     pub groups: Vec<WriteGroup>,
     /// For each write group, the pending write that it completes, if it is that write's last group.
     completes: Vec<Option<PendingWrite>>,
-    /// How many write groups at the front may use the reserved space that records may not.
+    /// How many write groups at the front are urgent, and so may use the log space that is reserved from ordinary
+    /// records.
     urgent_count: usize,
     /// Whether the start of the first record batch is already in the log.
     pub is_partly_written: bool,
@@ -203,7 +206,8 @@ impl PendingWrites {
         self.urgent.is_empty() && self.records.is_empty() && self.deferred.groups.is_empty()
     }
 
-    /// Whether a control or position write is pending. Such writes may use reserved space.
+    /// Whether a write of control state, or of positions such as the VDL, is pending. Such writes may use reserved log
+    /// space.
     pub fn has_urgent_writes(&self) -> bool {
         !self.urgent.is_empty() || self.deferred.urgent_count > 0
     }
@@ -268,7 +272,8 @@ impl PendingWrite {
 }
 
 impl WriteBatch {
-    /// Returns how many write groups at the front may use the reserved space that records may not.
+    /// Returns how many write groups at the front are urgent, and so may use the log space that is reserved from
+    /// ordinary records.
     pub fn urgent_count(&self) -> usize {
         self.urgent_count
     }

@@ -21,9 +21,10 @@ use crate::log::page_hash::PageHash;
 use crate::log::ring::Chunk;
 use crate::time_slice::{radix_sort, yield_if_due};
 
-/// A page counts as scattered if its records are in at least this many blocks.
+/// A page's log records count as scattered, and are prefetched, if they are in at least this many blocks.
 const SCATTERED_BLOCKS: usize = 8;
-/// While few pages are scattered, this many pages are skipped without an index lookup after each page that is not.
+/// How many pages are skipped without an index lookup after finding a page whose records are not worth prefetching.
+/// Applies only while few such lookups succeed.
 const SKIPPED_PAGES: usize = 7;
 /// The estimated memory use of one record and its location.
 const BYTES_PER_RECORD: usize = 128;
@@ -65,9 +66,9 @@ struct PrefetchBatch {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Takes the next batch of at least one page, and prefetches the records of up to `max_pages` of them. Scattered
-    /// pages from the chunks in `ahead` may be added. Read errors are ignored here, because materialising the page hits
-    /// them again and handles them.
+    /// Takes the next batch of at least one page to coalesce, and prefetches the log records of up to `max_pages` of
+    /// them. Pages with scattered records in the later chunks `ahead` may be added. Read errors are ignored here,
+    /// because materialising the page hits them again and handles them.
     pub(super) async fn prefetch_records(
         &self,
         pages: &mut IntoIter<PageId, ImageTarget>,
@@ -112,8 +113,9 @@ impl<S: Storage> Shard<S> {
         batch.locations.len() < self.prefetch_bytes() / BYTES_PER_RECORD
     }
 
-    /// If the batch has to read more than a chunk's worth of blocks, adds the scattered pages of later chunks.
-    /// Otherwise each of those chunks would reread the same blocks for the few pages that it is the first to change.
+    /// Adds the pages of later chunks whose records are scattered over many blocks, if the batch already has to read
+    /// more than a chunk's worth of blocks. Otherwise coalescing each later chunk would reread the same blocks for only
+    /// a few more pages.
     async fn add_pages_ahead(
         &self,
         slot: usize,
@@ -166,15 +168,15 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN of the node's stored page, if that page lacks the needed record.
+    /// Returns the LSN of the node's stored version of a page, if that version is older than `target` requires.
     async fn outdated_lsn(&self, slot: usize, page: PageId, target: ImageTarget) -> Option<Lsn> {
         let store = Rc::clone(&self.nodes[slot].store.borrow());
         let stored = store.entry(page).await.ok()?.and_then(|entry| entry.lsn()).unwrap_or(Lsn::ZERO);
         (stored < target.needed).then_some(stored)
     }
 
-    /// Returns the locations of the records that a page needs on this node, if they are scattered and not all cached.
-    /// Cached records are included, because a bulk job evicts them before the page is materialised.
+    /// Returns the locations of the log records that a page needs on this node, if they are spread over many blocks and
+    /// not all cached. Cached records are included, because a bulk job evicts them before the page is materialised.
     async fn scattered_records(
         &self,
         slot: usize,

@@ -11,15 +11,18 @@ use crate::time_slice::Slicing;
 
 /// The longest pause of the write loop for coalescing, used when the log is full.
 const MAX_PAUSE: Duration = Duration::from_millis(8);
-/// A smaller write is followed by a proportionally shorter pause.
+/// The size of a log write after which the write loop pauses for the full time to let coalescing run. A smaller write
+/// is followed by a proportionally shorter pause.
 const FULL_PAUSE_BYTES: usize = 64 << 10;
-/// Up to this log fill the write loop does not pause, so coalescing gets only the time that writes leave free.
+/// How full the log must be, in thousandths, before the write loop pauses for coalescing. Below this, coalescing gets
+/// only the time that writes leave free.
 const PAUSE_FROM_PERMILLE: u16 = 500;
 const FULL_PERMILLE: u16 = 1000;
-/// A smaller change in log fill is reported to writers only at the next periodic tick.
+/// The change in how full the log is, in thousandths, that is reported to writers immediately. A smaller change waits
+/// for the next periodic tick.
 const REPORTED_CHANGE_PERMILLE: u16 = 20;
 
-/// The log fill that was last reported to writers, and when.
+/// How full the log was when that was last reported to writers, and the periodic tick of the report.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FillReport {
     permille: u16,
@@ -40,8 +43,8 @@ impl FillReport {
 }
 
 impl<S: Storage> Shard<S> {
-    /// Returns how full the log is, in thousandths: 0 up to the coalescing threshold plus the chunk being coalesced,
-    /// and 1000 when there is no chunk for new records.
+    /// Returns how full the log is, in thousandths. It is 0 until the number of full chunks exceeds the coalescing
+    /// threshold by more than one, and 1000 when there is no chunk for new records.
     pub fn log_fill_permille(&self) -> u16 {
         if self.is_waiting_for_space.get() {
             return FULL_PERMILLE;
@@ -49,7 +52,7 @@ impl<S: Storage> Shard<S> {
         fill_permille(self.log.full_chunk_count(), self.log.chunks_left(), self.coalesce_threshold())
     }
 
-    /// Reports the log fill to writers. It is reported as zero while throttling them would not help, because coalescing
+    /// Reports to writers how full the log is. It reports zero while throttling them would not help, because coalescing
     /// is blocked or the disk is low on space.
     pub(super) fn report_log_fill(&self) {
         let can_catch_up = self.reclaim.is_coalescing.get()
@@ -65,7 +68,7 @@ impl<S: Storage> Shard<S> {
     }
 
     /// Returns how many chunks may be full before the oldest is coalesced. Coalescing starts well before space runs
-    /// low, because it may have to wait for positions that a writer has not sent yet.
+    /// low, because it may have to wait for a VDL that a writer has not sent yet.
     pub(super) fn coalesce_threshold(&self) -> usize {
         self.options.coalesce_threshold_chunks.min((self.log.full_chunk_count() + self.log.chunks_left()) / 2)
     }
@@ -94,8 +97,8 @@ fn fill_permille(full: usize, left: usize, lazy: usize) -> u16 {
     (excess * usize::from(FULL_PERMILLE) / (excess + room)) as u16
 }
 
-/// Returns the length of the pause. It grows quadratically with the fill above `PAUSE_FROM_PERMILLE`, so that a small
-/// backlog barely affects commits.
+/// Returns how long the write loop pauses for coalescing. The pause grows quadratically as the log fills beyond
+/// `PAUSE_START_PERMILLE`, so that a small backlog barely affects commits.
 fn pause_duration(fill_permille: u16, written_bytes: usize) -> Duration {
     let fill = f64::from(fill_permille.saturating_sub(PAUSE_FROM_PERMILLE))
         / f64::from(FULL_PERMILLE - PAUSE_FROM_PERMILLE);

@@ -25,24 +25,24 @@ const CONCURRENT_READS: usize = 128;
 
 /// A read request that has been accepted and is waiting to be served.
 pub(super) enum ReadJob {
-    /// A page as of a read point.
+    /// A read of one page as of a read point.
     Page {
-        /// The slot of the node that serves the read.
+        /// The slot (index in the shard) of the node that serves the read.
         slot: usize,
-        /// The requester.
+        /// The connection to which the response is sent.
         to: Origin,
-        /// The request.
+        /// The page read request.
         read: ReadPage,
     },
-    /// A range of neighbouring pages.
+    /// A read of a range of neighbouring pages.
     Range { slot: usize, to: Origin, range: ReadRange },
-    /// The log records in an LSN range.
+    /// A read of the log records in an LSN range.
     Records {
-        /// The slot of the node that serves the read.
+        /// The slot (index in the shard) of the node that serves the read.
         slot: usize,
         /// The segment to read from.
         address: Address,
-        /// The requester.
+        /// The connection to which the response is sent.
         to: Origin,
         /// Who the records are for, which determines the type of the response.
         purpose: RecordRequester,
@@ -57,9 +57,9 @@ pub(super) enum ReadJob {
     },
     /// Page images for a peer, sent instead of records.
     Images {
-        /// The requester.
+        /// The connection to which the images are sent.
         to: Origin,
-        /// The response message, without its pages.
+        /// The response message to send, with its pages still to be filled in.
         request: Images,
     },
 }

@@ -22,9 +22,9 @@ const PAGES_PER_YIELD: usize = 16;
 
 /// An operation on received pages, requested by a segment's state machine. Jobs run in order.
 pub(super) enum StagingJob {
-    /// Stage these pages.
+    /// Write these pages to the page store, where they stay invisible until the commit.
     Stage {
-        /// The receiving node's slot.
+        /// The receiving node's slot (index in the shard).
         slot: usize,
         /// The receiving segment.
         segment: SegmentId,
@@ -34,12 +34,12 @@ pub(super) enum StagingJob {
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
         upto: Lsn,
-        /// The pages.
+        /// The page images that the peer sent.
         images: Vec<StoredPage>,
     },
     /// Commit the staged pages.
     Commit {
-        /// The receiving node's slot.
+        /// The receiving node's slot (index in the shard).
         slot: usize,
         /// The receiving segment.
         segment: SegmentId,
@@ -52,7 +52,7 @@ pub(super) enum StagingJob {
 
 /// The pages staged so far by an incoming transfer.
 pub(super) struct StagedPages {
-    /// The ID of the page store that they are staged in.
+    /// The ID of the page store to which the uncommitted pages were written.
     store_id: u64,
     staged: StagedUpdates,
 }
@@ -63,8 +63,8 @@ impl<S: Storage> Shard<S> {
         self.background_signal.set();
     }
 
-    /// Runs the staging jobs that are queued now. Jobs that arrive meanwhile wait until the other background work has
-    /// run.
+    /// Runs the queued jobs that store pages received from a peer. Jobs that arrive meanwhile wait until the other
+    /// background work has run.
     pub(super) async fn run_staging_jobs(&self) -> Result<(), ShardError> {
         let count = self.transfers.staging_jobs.borrow().len();
         for _ in 0..count {
@@ -91,7 +91,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Takes a segment's staged pages. Returns `None` if its store has been replaced since they were staged.
+    /// Removes and returns the uncommitted pages that a segment has received. Returns `None` if its page store has been
+    /// replaced since they were written.
     fn take_staged(&self, slot: usize, segment: SegmentId) -> Option<StagedUpdates> {
         let StagedPages { store_id, staged } = self.transfers.staged.borrow_mut().remove(&(slot, segment))?;
         let node = &self.nodes[slot];
@@ -136,8 +137,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN up to which the store contains a segment's records. Returns `None` if the store may lack pages
-    /// that a transfer omits, because the segment is retired or the store was rebuilt from one that was behind.
+    /// Returns the LSN up to which the page store already contains a segment's records. A transfer omits the pages that
+    /// have not changed since then. Returns `None` if the store may lack such pages, because the segment is retired or
+    /// the store was rebuilt from one that was behind.
     fn transfer_base_lsn(&self, slot: usize, segment: SegmentId) -> Option<Lsn> {
         let segments = self.nodes[slot].segments.borrow();
         let status = segments.get(&segment).filter(|core| !core.is_retired())?.status(RequestId::new(0));
@@ -211,7 +213,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Drops the staged pages of transfers whose donor stopped responding, or whose segment was removed.
+    /// Drops the uncommitted pages of transfers whose sender stopped responding, or whose segment was removed.
     pub(super) fn drop_orphaned_staging(&self) {
         let is_wanted = |(slot, segment): &(usize, SegmentId)| {
             let segments = self.nodes[*slot].segments.borrow();

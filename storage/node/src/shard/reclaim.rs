@@ -25,29 +25,32 @@ use crate::signal::yield_now;
 const PAGES_PER_COMMIT: usize = 16 << 10;
 /// The number of index entries looked up before yielding to the shard's other work.
 const PAGES_PER_YIELD: usize = 256;
-/// The maximum number of queued discards. Further ones wait for their chunk to be coalesced, like any other record.
+/// The maximum number of queued records that discard a page. Further ones wait for their chunk to be coalesced, like
+/// any other record.
 const MAX_DISCARDS: usize = 4 << 20;
-/// How long a commit that frees space may use the reserve of a full disk.
+/// How long a page store commit that frees space may use the reserved space of a full disk.
 const RESERVE_TIME: Duration = Duration::from_secs(1);
-/// A sweep's copies may use at most the free disk space divided by this, because other stores may share the disk.
+/// Limits the extra space that a page store's garbage collection may use to the free disk space divided by this,
+/// because other stores may share the disk.
 const SWEEP_SPACE_DIVISOR: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct ReclaimState {
-    /// Whether the disk was nearly full at the last periodic tick. If so, no space is held back to save writes.
+    /// Whether the disk was nearly full at the last periodic tick. If so, space is freed as early as possible, even at
+    /// the cost of extra writes.
     pub(super) is_disk_low: Cell<bool>,
-    /// The periodic tick at which a writer last reported that records which free space are waiting.
+    /// The periodic tick at which a writer last requested reserved space for records that free space.
     pub(super) reserve_requested_at: Cell<Option<u64>>,
     /// Whether a chunk is being coalesced, or the next one is about to be.
     pub(super) is_coalescing: Cell<bool>,
-    /// Discard records in the log that the stores may not have yet.
+    /// The log records that discard a page and may not have been applied to the page stores yet, by protection group.
     discards: RefCell<BTreeMap<PgId, VecDeque<(PageId, Lsn)>>>,
-    /// Retired segments whose pages are gone.
+    /// The segments that have left their protection group and whose pages have been removed.
     emptied: RefCell<BTreeSet<SegmentId>>,
     /// The periodic tick at which the write loop last checked for space to reclaim.
     checked_at: Cell<u64>,
-    /// The periodic tick and recycled chunk count when reclaiming last started. Failed work is retried only after one
-    /// of them has changed.
+    /// The periodic tick and the count of recycled chunks when space reclamation last started. Failed work is retried
+    /// only after one of the two has changed.
     started_at: Cell<(u64, u64)>,
 }
 
@@ -99,8 +102,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Moves the discards that the log has tracked into the queue. The log drops those of a chunk when it seals the
-    /// chunk.
+    /// Queues the newly appended records that discard a page. The log keeps track of them only until their chunk's
+    /// index is written.
     pub(super) fn collect_discards(&self) {
         let mut discards = self.reclaim.discards.borrow_mut();
         let room = MAX_DISCARDS - discards.values().map(VecDeque::len).sum::<usize>();
@@ -109,7 +112,7 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Returns the page stores that are not lost, each with the slot of its owning node.
+    /// Returns the page stores that are not damaged beyond use, each with the slot of the node that updates it.
     pub(super) fn usable_stores(&self) -> impl Iterator<Item = (usize, Rc<PageStore<S::Pages>>)> {
         let whole = self
             .nodes
@@ -119,8 +122,8 @@ impl<S: Storage> Shard<S> {
         whole.map(|(slot, node)| (slot, Rc::clone(&node.store.borrow())))
     }
 
-    /// Applies queued discards to the stores. A discard fully determines its page, so it is stored as soon as the
-    /// coalescing limit reaches it.
+    /// Applies the queued records that discard a page to the page stores. Such a record does not depend on the page's
+    /// earlier contents, so it is applied as soon as its LSN may be coalesced.
     async fn store_discards(&self) -> Result<(), ShardError> {
         self.collect_discards();
         // Discards that arrive meanwhile wait until the other background work has run.
@@ -144,7 +147,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the first queued discards of one protection group that are within its coalescing limit.
+    /// Returns the first queued page discards of one protection group whose LSNs may already be coalesced.
     fn next_discards(&self) -> Option<(PgId, Vec<(PageId, Lsn)>)> {
         let mut discards = self.reclaim.discards.borrow_mut();
         discards.retain(|pg, queue| {
@@ -200,8 +203,8 @@ impl<S: Storage> Shard<S> {
         if staged.is_empty() { Ok(()) } else { store.commit_staged(staged, &[]).await }
     }
 
-    /// Returns a retired segment whose pages can be removed, with its page range. Nodes that share a shard also share
-    /// images, so they keep those pages.
+    /// Returns a segment that has left its protection group and whose pages can be removed, with its page range. Nodes
+    /// that share a shard also share page images, so they never remove such pages.
     fn next_retired(&self) -> Option<(SegmentId, Range<u64>)> {
         let [node] = self.nodes.as_slice() else { return None };
         let (segments, emptied) = (node.segments.borrow(), self.reclaim.emptied.borrow());
@@ -236,9 +239,9 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Whether the log has more free files than it should keep. Recreating a file costs as much as writing it once
-    /// more, so an idle log keeps as many as its pages would fill, up to the coalescing threshold, and a busy log keeps
-    /// twice the threshold.
+    /// Whether the log has more free chunk files than it should keep. Some are kept, because recreating a file costs as
+    /// much as writing it once more. A busy log keeps twice the coalescing threshold. An idle log keeps no more than
+    /// the threshold, and no more than the stored pages would fill.
     pub(super) fn has_surplus_log(&self) -> bool {
         let kept = if self.is_store_full.get() || self.reclaim.is_disk_low.get() {
             0
@@ -257,7 +260,8 @@ impl<S: Storage> Shard<S> {
         store.needs_sweep(self.handle.is_idle() || self.reclaim.is_disk_low.get())
     }
 
-    /// Runs a change that frees space. If the disk is full, retries it with the disk's reserve unlocked.
+    /// Runs a page store change that frees space. If the disk is full, retries it with the use of the reserved disk
+    /// space allowed.
     async fn with_reserve(&self, change: impl AsyncFn() -> Result<(), StoreError>) -> Result<(), StoreError> {
         match (change().await, self.storage.reserve()) {
             (Err(StoreError::Full), Some(reserve)) => {
@@ -268,7 +272,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Converts a store result to `None` if the store is full or lost, and marks a lost store as such.
+    /// Converts the result of a page store operation to `None` if the store is full or unusable. An unusable store is
+    /// marked for rebuilding.
     fn tolerate_store_error<T>(
         &self,
         slot: usize,

@@ -1,4 +1,4 @@
-//! Opens a shard, recovering its state from the newest generation of its log and the superblocks of its page stores.
+//! Opens a shard, recovering its state from the newest chunk of its log and the superblocks of its page stores.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -30,17 +30,17 @@ pub(crate) struct RecoveredNode {
     pub(crate) state: NodeState,
     /// Whether some of the node's flushed data is unreadable.
     has_corruption: bool,
-    /// The log generation that the node's state was read from. `None` if no generation has its complete state: the node
-    /// has then lost its control state, and holds no segments.
+    /// The generation of the log chunk that the node's state was read from. `None` if no chunk has its complete state:
+    /// the node has then lost its control state, and holds no segments.
     pub(crate) state_generation: Option<LogGeneration>,
 }
 
 impl<S: Storage> Shard<S> {
-    /// Opens a shard. Nothing is replayed: images, indexes and positions are used as they are, and volume recovery
+    /// Opens a shard. Nothing is replayed: images, indexes and log positions are used as they are, and volume recovery
     /// decides which of the newest records are valid.
     ///
     /// # Errors
-    /// `Absent`, or when the storage fails or is so damaged that no node's state can be read.
+    /// `NotFound`, or when the storage fails or is so damaged that no node's state can be read.
     pub async fn open(
         storage: Rc<S>,
         options: ShardOptions,
@@ -56,7 +56,8 @@ impl<S: Storage> Shard<S> {
         Ok(shard)
     }
 
-    /// Reads a shard's state from disk. Also returns the oldest log generation that holds part of that state.
+    /// Reads a shard's state from disk. Also returns the generation of the oldest log chunk that holds part of that
+    /// state.
     pub(super) async fn load(
         storage: Rc<S>,
         options: ShardOptions,
@@ -95,8 +96,8 @@ impl<S: Storage> Shard<S> {
         Ok((shard, oldest_needed))
     }
 
-    /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new generation
-    /// would hide the loss from the next startup.
+    /// Fails if a protection group's only segment is damaged. No peer can repair it, and starting a new log chunk would
+    /// hide the loss from the next startup.
     fn check_sole_copies(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         let segments = node.segments.borrow();
@@ -120,7 +121,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Queues the records of blocks that have lost copies to be written again, ahead of any new records.
+    /// Queues the records of log blocks with damaged copies to be written again, ahead of any new records.
     fn replace_lost_copies(&self, chunk: &ScannedChunk) {
         let blocks = chunk.scan.blocks.chunk_by(|a, b| a.offset == b.offset).map(|holders| &holders[0]);
         let mut rotten = 0;
@@ -150,8 +151,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Marks the segments of nodes with a lost page store as not clean. A shared store is first rebuilt, before any
-    /// request is served, because a recovery might find no quorum without all the nodes that share it.
+    /// Marks the segments of nodes whose page store is unusable as damaged. A store that several nodes share is rebuilt
+    /// first, before any request is served, because a recovery might find no quorum without those nodes.
     pub(super) async fn handle_lost_stores(&self) -> Result<(), ShardError> {
         if self.identity.borrow().stores < self.nodes.len() {
             self.rebuild_lost_stores().await?;
@@ -162,7 +163,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Frees space so that a new generation can be started. Chunks from generation `keep` on hold the nodes' state, and
+    /// Frees space so that a new log chunk can be started. Chunks from generation `keep` on hold the nodes' state, and
     /// must stay until then.
     async fn free_chunk_for_startup(&self, keep: LogGeneration) -> Result<(), ShardError> {
         let may_go = |chunk: &crate::log::ring::Chunk| chunk.generation < keep;
@@ -196,7 +197,7 @@ impl<S: Storage> Shard<S> {
     }
 }
 
-/// Recovers a node's state from the newest generation that has all of it, plus the changes logged since.
+/// Recovers a node's state from the newest log chunk that has all of it, plus the changes logged since.
 pub(crate) async fn recover_node_state<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
@@ -294,7 +295,7 @@ fn restore_lost_control_state(recovered: &mut [RecoveredNode], identity: &ShardI
     }
 }
 
-/// Opens a node's page store. If the store is lost, creates an empty placeholder.
+/// Opens a node's page store. If the store is damaged beyond use, creates an empty placeholder.
 async fn open_node<S: Storage>(
     storage: &S,
     identity: &ShardIdentity,
@@ -322,7 +323,8 @@ async fn open_node<S: Storage>(
     }
 }
 
-/// Scans the parts of sealed chunks that hold records above a segment's restore point, and adds them to `scanned`.
+/// Scans the parts of indexed chunks that hold records newer than a segment's saved LSN positions (its restore point),
+/// and adds them to `scanned`.
 async fn scan_tails<S: Storage>(
     log: &Log<S>,
     scanned: &mut Vec<ScannedChunk>,
@@ -382,7 +384,8 @@ struct RestoringSegment {
     is_valid: bool,
 }
 
-/// Adjusts a restore point to the page store's applied LSN, which may be newer than the start of the generation.
+/// Adjusts a segment's saved LSN positions to the page store's applied LSN, which may have advanced since the positions
+/// were written.
 fn adjust_restore_point(point: RestorePoint, applied: Lsn) -> RestorePoint {
     if applied <= point.linked {
         // Only a store that was lost can have an applied LSN below the collected one.

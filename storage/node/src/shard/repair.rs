@@ -24,7 +24,7 @@ use crate::pages::store::PageStore;
 const COPY_PAGES: usize = 64;
 const MAX_DAMAGE_WARNINGS: u64 = 100;
 
-/// Damage not repaired yet.
+/// The damaged page images and log blocks that have not been repaired yet.
 #[derive(Default)]
 pub(super) struct Damage {
     images: BTreeSet<(usize, PgId, PageId)>,
@@ -167,7 +167,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Commits sealed images to one store. If there is no space, the damage will be found again later.
+    /// Replaces damaged page images in one page store. If there is no space, the damage stays and will be found again
+    /// later.
     pub(super) async fn replace_images(&self, slot: usize, images: &[Page]) -> Result<(), ShardError> {
         if images.is_empty() || self.nodes[slot].needs_rebuild.get() {
             return Ok(());
@@ -189,7 +190,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Rebuilds lost page stores from a node whose store is intact.
+    /// Rebuilds unusable page stores from a node whose store is intact.
     pub(super) async fn rebuild_lost_stores(&self) -> Result<(), ShardError> {
         let stores = self.identity.borrow().stores;
         for slot in 0..stores {
@@ -212,7 +213,7 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Copies a whole store under a new ID, and replaces a lost store with the copy.
+    /// Replaces an unusable page store with a copy of another node's store, under a new ID.
     async fn copy_store(&self, slot: usize, from: usize) -> Result<(), ShardError> {
         let peer = Rc::clone(&self.nodes[from].store.borrow());
         let mut identity = self.identity.borrow().clone();
@@ -254,7 +255,8 @@ impl<S: Storage> Shard<S> {
         Ok(self.storage.remove(&old_name).await?)
     }
 
-    /// Returns the sealed image of a page from the node in slot `from`, or from another node if that copy is damaged.
+    /// Returns a page's image in its stored form from the node in slot `from`, or from another node if that copy is
+    /// damaged.
     async fn sealed_image(&self, from: usize, page: PageId) -> Result<Page, ShardError> {
         let others = (0..self.nodes.len()).filter(|other| *other != from);
         for slot in std::iter::once(from).chain(others) {
@@ -277,9 +279,9 @@ impl<S: Storage> Shard<S> {
         Err(StoreError::Lost("no node has an undamaged image").into())
     }
 
-    /// Whether the store of the node in `slot` contains every record that the store of `other` does. Stores commit the
-    /// same images, unless one ran out of space or a crash came between their commits. An image from a store that is
-    /// behind would lack records that no longer exist anywhere else.
+    /// Whether the page store of the node in `slot` contains every record that the store of `other` does. Stores commit
+    /// the same images, unless one ran out of space or a crash came between their commits. A repair must not take an
+    /// image from a store that is behind, because the records that the image lacks may no longer be in the log.
     fn is_store_as_recent_as(&self, slot: usize, other: usize) -> bool {
         let is_as_new = |pg: &PgId| self.store_applied_lsn(slot, *pg) >= self.store_applied_lsn(other, *pg);
         self.nodes_sharing_store(other).all(|(_, node)| node.by_group.borrow().keys().all(is_as_new))
@@ -301,8 +303,8 @@ impl<S: Storage> Shard<S> {
         self.nodes_sharing_store(slot).map(|(slot, _)| self.applied_lsn(slot, pg)).fold(Lsn::ZERO, Lsn::max)
     }
 
-    /// Marks a segment whose log was damaged as clean again, once it has everything that its peers have and holds the
-    /// current epoch's history.
+    /// Marks a segment whose log was damaged as clean again, once it has every record that its peers have, and the
+    /// truncation history of the current epoch.
     fn mark_repaired_segments_clean(&self) {
         if self.are_all_segments_clean.replace(true) {
             return;

@@ -27,8 +27,9 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Called in every gossip round. Signals a reset if the peers' responses to the last round allow it, and otherwise
-    /// requests their statuses again.
+    /// Signals that a shard whose page store is unusable should be reset to empty, if the last gossip round shows that
+    /// every protection group has a write quorum without it. Otherwise requests the peers' statuses again. Called in
+    /// every gossip round.
     pub(super) fn reset_if_safe(&self) {
         if !self.has_lost_all_pages() {
             return;
@@ -50,7 +51,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Replaces this shard with an empty one. A crash leaves either this shard with its store lost, or no shard.
+    /// Replaces this shard with an empty one. A crash leaves either this shard with its unusable page store, or no
+    /// shard.
     pub(super) async fn reset(self) -> Result<Self, ShardError> {
         let Self { storage, identity, options, handle, outbound, log, nodes, .. } = self;
         drop((log, nodes));

@@ -55,7 +55,7 @@ impl<S: Storage> SalvagedShard<S> {
     }
 }
 
-/// One surviving segment.
+/// A segment that survives on a stopped node, from which pages or log records can be salvaged.
 struct SalvageSegment<S: Storage> {
     shard: Rc<Shard<S>>,
     slot: usize,
@@ -74,8 +74,8 @@ struct SalvageSegment<S: Storage> {
 struct SalvageGroup<S: Storage>(Vec<SalvageSegment<S>>);
 
 impl<S: Storage> SalvageGroup<S> {
-    /// Returns `base`, a segment with pages, followed by the segments whose logs continue from there. A tail segment
-    /// may be ahead of the full one.
+    /// Returns `base`, a segment with page images, followed by the segments whose logs continue from there. A tail
+    /// (log-only) segment may be ahead of the one with the images.
     fn chain<'a>(&'a self, base: &'a SalvageSegment<S>) -> impl Iterator<Item = &'a SalvageSegment<S>> {
         let mut reached = base.scl;
         std::iter::once(base).chain(self.0.iter().filter(move |next| {
@@ -179,14 +179,14 @@ impl<S: Storage> Salvage<S> {
         nodes
     }
 
-    /// Returns the LSN, at most `point`, up to which a protection group is known to be complete. Returns `None` if no
-    /// segment has its pages.
+    /// Returns the LSN, at most `target_lsn`, up to which a protection group is known to be complete. Returns `None` if
+    /// no segment has its pages.
     pub fn complete_to(&self, pg: PgId) -> Option<Lsn> {
         Some(self.groups.get(&pg)?.complete_to(self.known_durable)?.max(self.complete_to).min(self.point))
     }
 
-    /// Returns a page as of `point`, or a later version if every image is already past it. Returns `None` if no copy is
-    /// readable.
+    /// Returns a page as of `target_lsn`, or a later version if every image is already past it. Returns `None` if no
+    /// copy is readable.
     pub async fn page(&self, id: PageId) -> Option<Page> {
         let pg = self.geometry.pg_of(id);
         let (group, mut newer) = (self.groups.get(&pg)?, None);
@@ -215,7 +215,7 @@ impl<S: Storage> Salvage<S> {
         Some(page)
     }
 
-    /// Follows the log from `complete_to`, and returns the last LSN before the first missing record. LSNs are
+    /// Follows the log from `complete_lsn`, and returns the last LSN before the first missing record. LSNs are
     /// consecutive, except for truncated ranges.
     async fn last_contiguous_lsn(&self) -> Lsn {
         let (mut held, mut reached) = (Vec::new(), self.complete_to);
@@ -229,7 +229,7 @@ impl<S: Storage> Salvage<S> {
         reached
     }
 
-    /// The end of the last whole mini-transaction at or below `complete_to`, if a log still has it.
+    /// Returns the end of the last whole mini-transaction at or below `complete_lsn`, if a log still has it.
     async fn last_cpl(&self) -> Option<Lsn> {
         let (above, mut last) =
             (self.complete_to.checked_sub(MAX_MTR_PAGES as u64).unwrap_or_default(), Vec::new());

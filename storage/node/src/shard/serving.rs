@@ -31,8 +31,9 @@ impl<S: Storage> Shard<S> {
         Ok(sealed_bytes(page, self.materialise_page(work, slot, pg, page, upto).await?))
     }
 
-    /// Returns the page's stored form and later records. Returns `None` if it is better materialised on this node, or
-    /// on any error, which materialising will then diagnose.
+    /// Returns a page's stored form and later log records, for the reader to assemble. Returns `None` if the page is
+    /// better materialised on this node. Also returns `None` on any error, which the caller then meets and handles when
+    /// it materialises the page.
     async fn page_parts(&self, slot: usize, pg: PgId, page: PageId, upto: Lsn) -> Option<Vec<u8>> {
         let (contained, store) = (self.applied_lsn(slot, pg), Rc::clone(&self.nodes[slot].store.borrow()));
         if self.cached_page(page, contained, upto).is_some() {

@@ -1,4 +1,4 @@
-//! Encodes the node states that start a log generation, and decides when to write a checkpoint instead.
+//! Encodes the node states that each log chunk begins with, and decides when to write a checkpoint of them instead.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -13,14 +13,16 @@ use crate::state::{NodeState, SegmentState, encode_state, put_history};
 
 /// The approximate size of one segment's state.
 const STATE_BYTES: usize = 400;
-/// Changed states smaller than a chunk divided by this are never worth a checkpoint.
+/// No checkpoint is written while the segment states that changed since the last one take less than the chunk size
+/// divided by this.
 const MIN_CHECKPOINT_DIVISOR: usize = 256;
-/// Changed states larger than a chunk divided by this always trigger a checkpoint.
+/// A checkpoint is always written when the segment states that changed since the last one take more than the chunk size
+/// divided by this.
 const FORCED_CHECKPOINT_DIVISOR: usize = 8;
 
 impl<S: Storage> Shard<S> {
-    /// Returns the encoded parts of every node's current state. First writes a checkpoint if rewriting changed states
-    /// in each generation has cost more than the checkpoint would.
+    /// Returns the encoded parts of every node's current state, for the start of a new log chunk. First writes a
+    /// checkpoint if repeating the changed states in each chunk has cost more than the checkpoint would.
     pub(super) async fn encode_node_states(&self) -> Result<Vec<Vec<Vec<u8>>>, ShardError> {
         let (states, changed) = self.changed_states();
         let all: usize = self.nodes.iter().map(|node| node.segments.borrow().len()).sum();
@@ -45,8 +47,8 @@ impl<S: Storage> Shard<S> {
         Ok(self.changed_states().0)
     }
 
-    /// Records which histories a new generation starts with. Pending control writes may refer to any history of the
-    /// previous generation, so those are added to `states`.
+    /// Records which truncation histories a new log chunk starts with. Pending control writes may refer to any history
+    /// of the previous chunk, so those are added to `states`.
     pub(super) fn carry_histories(&self, states: &mut [Vec<Vec<u8>>]) {
         for (node, parts) in self.nodes.iter().zip(states) {
             let (mut earlier, mut known) = (node.logged_histories.take(), node.logged_histories.borrow_mut());

@@ -55,7 +55,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Trims tail segments by durably advancing their applied LSNs. Their chunks are then recycled like coalesced ones.
+    /// Drops the old records of tail (log-only) segments by durably advancing their applied LSNs. Their chunks are then
+    /// recycled like coalesced ones.
     pub(super) async fn trim_tails(&self) -> Result<(), ShardError> {
         let [node] = self.nodes.as_slice() else { return Ok(()) };
         if !self.is_trim_due.take() {
@@ -98,8 +99,8 @@ impl<S: Storage> Shard<S> {
         Ok(())
     }
 
-    /// Returns the LSN to trim a segment to, if trimming is worthwhile. It costs flushes, so it waits until a chunk is
-    /// full or the segment cannot proceed without it.
+    /// Returns the LSN up to which a tail (log-only) segment should drop its old records now, if any. Dropping them
+    /// costs flushes, so it waits until a chunk is full or the segment cannot proceed without it.
     fn trim_target(&self, core: &SegmentCore) -> Option<Lsn> {
         let (upto, pg) = (core.trimmable_lsn()?, core.control().address.pg);
         let contained = self.applied_lsn(0, pg);

@@ -110,8 +110,8 @@ impl<S: Storage> Shard<S> {
         changes.senders.shrink_to(MAX_RETAINED_CAPACITY);
     }
 
-    /// Handles an append. `woken` is the protection group last reported to `CatchUp` in this iteration, which avoids
-    /// repeating that for the consecutive copies of a batch.
+    /// Handles an append message. `woken` is the protection group that was last reported to `CatchUp` as changed. It
+    /// avoids repeating the report when the same batch arrives for several nodes in a row.
     #[inline]
     fn handle_append(&self, from: Origin, append: Append, woken: &mut Option<PgId>) {
         let Some((slot, mut core)) = self.segment_mut(append.to.segment) else {
@@ -176,7 +176,8 @@ impl<S: Storage> Shard<S> {
         self.outgoing.borrow_mut().push(from, Message::Rejected(refused));
     }
 
-    /// Creates a segment on the node named in its membership. It exists, and responds, only once its state is durable.
+    /// Creates a segment on the node named in its membership. The segment becomes active, and the request gets its
+    /// response, only once the segment's state is durable.
     fn create_segment(&self, from: Origin, create: CreateSegment) {
         let segment = create.to.segment;
         let mut creating = self.creating.borrow_mut();
@@ -299,7 +300,8 @@ impl<S: Storage> Shard<S> {
         }
     }
 
-    /// Encodes a segment's control state as log items, with its history unless that is already in this generation.
+    /// Encodes a segment's control state for the log, with its truncation history unless that is already in the current
+    /// chunk.
     fn control_items(&self, slot: usize, point: &RestorePoint, control: &ControlState) -> Vec<u8> {
         let mut items = Vec::new();
         if self.nodes[slot]
@@ -403,8 +405,8 @@ impl<S: Storage> Shard<S> {
         completed.shrink_to(MAX_RETAINED_CAPACITY);
     }
 
-    /// Starts a new generation, unless the remaining chunks are reserved for urgent writes and this is not one. Returns
-    /// whether there is space now.
+    /// Starts a new log chunk, and returns whether there is space now. The reserved chunks are used only for urgent
+    /// writes, or when a writer has requested them.
     async fn try_start_next_chunk(&self, is_urgent: bool) -> Result<bool, ShardError> {
         self.background_signal.set();
         let is_urgent =

@@ -147,8 +147,8 @@ fn records_are_found_while_scanned_and_when_sealed() {
     (0..NODES).for_each(|slot| assert_eq!(readable_lsns(&log, slot), lsns_upto(1500)));
 }
 
-/// Uses records like those of a bulk load. However the index was built, it must hold offsets into the uncompressed
-/// records.
+/// Checks that compressed records, like those of a bulk load, can be found. However the index was built, it must hold
+/// offsets into the uncompressed records.
 #[test]
 fn compressed_records_are_found_like_others() {
     let storage = CrashSimStorage::new();
@@ -344,8 +344,8 @@ fn a_reused_chunk_exposes_no_old_records() {
     assert!(lsns.contains(&601) && lsns.contains(&600) && !lsns.contains(&1), "{lsns:?}");
 }
 
-/// Regression test for a crash while a chunk's index is written over the index of its previous generation. Sectors of
-/// both were valid, so records that the old sectors did not list could no longer be found.
+/// Regression test for a crash while a chunk's index is written over the index from the file's previous use. Sectors of
+/// both were accepted as valid, so records that the old sectors did not list could no longer be found.
 #[test]
 fn a_torn_index_is_not_mixed_with_an_earlier_generations_index() {
     for seed in 0..60 {

@@ -10,8 +10,9 @@ use crate::poll::expect_ready;
 /// An item size at which a chunk holds about sixty records, with six copies each.
 const LONG_ITEM_BYTES: usize = 2500;
 
-/// Regression test. A recovery wrote its history to five of six nodes, so the sixth could not accept records. The chunk
-/// was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later records.
+/// Regression test. A recovery wrote its truncation history to five of six nodes, so the sixth could not accept
+/// records. The chunk was coalesced only up to the sixth node's position, but recycled as a whole, which lost the later
+/// records.
 #[test]
 fn a_lagging_node_does_not_cause_later_records_to_be_lost() {
     let mut nodes = ShardHarness::new(12);
@@ -46,7 +47,7 @@ fn a_store_that_missed_a_commit_gets_the_images() {
     check_after_restart(with_a_missed_commit());
 }
 
-/// The lost store is copied from node 1's store, which is behind it.
+/// An unusable page store is rebuilt from node 1's store, which has missed a commit and so is behind.
 #[test]
 fn a_store_is_rebuilt_from_one_that_missed_a_commit() {
     let nodes = with_a_missed_commit();
@@ -90,7 +91,7 @@ fn check_after_restart(mut nodes: ShardHarness) -> ShardHarness {
     nodes
 }
 
-/// The log is full, one node lacks the oldest chunk's records, and the positions that would free that chunk are queued
+/// The log is full, one node lacks the oldest chunk's records, and the VDL update that would free that chunk is queued
 /// behind records. Writes that are waiting for space must not block those that free it.
 #[test]
 fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
@@ -121,8 +122,8 @@ fn a_full_log_is_recycled_although_one_node_lacks_its_records() {
     }
 }
 
-/// The log is full, and the positions that would free it arrive only with records, for which there is no space. A
-/// writer that has records to send does not send positions separately.
+/// The log is full, and the VDL and read floor that would free it arrive only with records, for which there is no
+/// space. A writer that has records to send does not send those positions separately.
 #[test]
 fn a_full_log_persists_the_positions_of_records_that_do_not_fit() {
     let mut nodes = ShardHarness::new(6);
@@ -161,8 +162,8 @@ fn a_recovery_unblocks_a_full_log_by_reporting_the_vdl() {
     assert_eq!(nodes.scl(0), nodes.last);
 }
 
-/// The oldest chunk holds records that are waiting for a gap to be filled, and the gap's own records fill the rest of
-/// the log. The next of those, which is waiting for space, must not keep that chunk from being recycled.
+/// The oldest chunk holds records that arrived after a gap, and the records that fill the gap take up the rest of the
+/// log. The next gap record, which is waiting for space, must not keep the oldest chunk from being recycled.
 #[test]
 fn a_gap_longer_than_the_log_is_filled() {
     let mut nodes = ShardHarness::new(6);
@@ -176,7 +177,8 @@ fn a_gap_longer_than_the_log_is_filled() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// The start of the batch must be kept, because the whole batch is acknowledged once its end is written.
+/// When only the start of a batch fits in the log, its chunk must be kept, because the whole batch is acknowledged once
+/// its end is written.
 #[test]
 fn the_start_of_a_batch_that_waits_for_space_is_not_recycled() {
     let mut nodes = ShardHarness::new(6);
@@ -205,7 +207,8 @@ fn a_restarted_transfer_releases_its_old_pin() {
     (0..3).for_each(|page| nodes.check_page(0, page));
 }
 
-/// A long bulk load keeps the log full. Transfers would never finish if that alone restarted them.
+/// A long bulk load keeps the log full. Page transfers to peers would never finish if a full log alone made them
+/// restart.
 #[test]
 fn a_full_log_aborts_a_transfer_only_if_that_frees_space() {
     let mut nodes = ShardHarness::new(12);

@@ -219,7 +219,7 @@ impl ShardHarness {
         }
     }
 
-    /// Writes the current epoch's history, which has no truncated ranges, to these nodes.
+    /// Writes the current epoch's truncation history, which has no truncated ranges, to these nodes.
     pub fn write_history(&mut self, nodes: &[usize]) {
         let history = Arc::new(TruncationHistory::new(self.epoch));
         for node in nodes {

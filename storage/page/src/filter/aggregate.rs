@@ -11,10 +11,10 @@ use crate::{PAGE_BYTES, Page, SLOT_BYTES};
 
 /// Marks a response as aggregated. It appears where the first slot number would be.
 pub(super) const AGGREGATED_MARKER: [u8; 2] = [0xff; 2];
-/// The maximum number of fields that a program can total.
+/// The maximum number of fields that a filter program can sum up.
 pub const MAX_TOTALS: usize = 64;
 const MAX_ROWS: usize = PAGE_BYTES / SLOT_BYTES;
-/// The largest magnitude that is totalled, so that a page's sum fits in 64 bits.
+/// The largest absolute value that is summed, chosen so that the sum over a page fits in 64 bits.
 const MAX_UNITS: i64 = i64::MAX / MAX_ROWS as i64;
 const MAX_SCALE: u8 = 18;
 const TOTAL_BYTES: usize = 27;
@@ -22,13 +22,14 @@ const TOTAL_BYTES: usize = 27;
 /// How aggregation treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldRole {
-    /// The first row's value represents the whole group, provided that the rows' tests could be evaluated.
+    /// The field is not aggregated: the first row's value represents the whole group. This applies only to rows whose
+    /// filter tests could all be evaluated.
     Any,
     /// A grouping key: rows are only grouped if their values are equal.
     Key,
-    /// Totalled as a [`super::Comparison::Signed`] integer. A value that is not one is treated as a key.
+    /// The field is summed as a little-endian signed integer. Any other value is treated as a grouping key.
     Signed,
-    /// Totalled as a [`super::Comparison::Decimal`] number, separately for each scale. Any other value is treated as a
+    /// The field is summed as a decimal number, separately for each scale. Any other value is treated as a grouping
     /// key.
     Decimal,
 }
@@ -41,10 +42,10 @@ impl FieldRole {
 /// Specifies which pages are aggregated, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageAggregation {
-    /// A page is aggregated if the first byte of its special area has one of these bits, which indicates that its row
-    /// headers can be ignored.
+    /// The flag bits that allow a page to be aggregated. The first byte of the page's special area must have one of
+    /// them, which indicates that its row headers can be ignored.
     pub flag: u8,
-    /// The role of each field. Fields beyond the end have [`FieldRole::Any`].
+    /// The role of each field. Fields beyond the end have [`FieldRole::AnyValue`].
     pub roles: Vec<FieldRole>,
 }
 
@@ -66,7 +67,7 @@ pub struct Group<Row> {
     pub row: Row,
     /// The number of rows in the group.
     pub count: u16,
-    /// The totals, in field order. Empty for a group of one row.
+    /// The minimum, maximum and sum of each aggregated field, in field order. Empty for a group of one row.
     pub totals: Vec<FieldTotal>,
 }
 
@@ -76,7 +77,8 @@ impl FieldTotal {
         self.scale
     }
 
-    /// Returns the value at index `at` of `count` synthetic values that have this minimum, maximum and sum.
+    /// Makes up a list of `count` values that has this minimum, maximum and sum, and returns the value at index `at`.
+    /// The list can replace the original rows as input to an aggregate.
     pub fn synthetic_value(&self, at: u16, count: u16) -> i64 {
         let (rest, others) = (self.sum.wrapping_sub(self.min).wrapping_sub(self.max), i64::from(count) - 2);
         match at {
@@ -129,7 +131,8 @@ impl Group<Vec<u8>> {
 }
 
 impl RowFilter {
-    /// Adds aggregation to the program. Returns `None` if more than [`MAX_TOTALS`] fields are to be totalled.
+    /// Adds aggregation to the filter program. Returns `None` if more than [`MAX_SUMMED_FIELDS`] fields are to be
+    /// summed.
     pub fn with_aggregation(self, folding: PageAggregation) -> Option<Self> {
         let numbers =
             folding.roles.iter().filter(|role| matches!(role, FieldRole::Signed | FieldRole::Decimal));

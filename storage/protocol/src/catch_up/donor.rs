@@ -37,11 +37,13 @@ pub(super) struct Donor {
 
 #[derive(Debug)]
 enum DonorState {
-    /// Waiting for the next request.
+    /// The donor is waiting for the receiver's next request.
     Waiting,
-    /// Reading the requested pages as of `at`. Further requests are dropped, because this response serves them too.
+    /// The donor is reading the requested pages as of `at`. Further requests are dropped, because this response serves
+    /// them too.
     Reading { at: Lsn, to: Origin, first_page: PageId },
-    /// A message was sent, and the next one is being read as of `at`. The newest request is served afterwards.
+    /// The donor has sent a message, and is prefetching the pages for the next one as of `at`. The newest request is
+    /// served afterwards.
     ReadingAhead { at: Lsn, queued: Option<(Origin, Images)> },
 }
 
@@ -52,11 +54,12 @@ struct OutgoingTransfer {
     at: Lsn,
     above: Lsn,
     expires_at_ms: u64,
-    /// The first page that was requested as of `at`.
+    /// The first page that the receiver requested at the current read point.
     first_page: PageId,
     /// The destination and the first page of the last message sent.
     last_sent: Option<(Origin, PageId)>,
-    /// Counts repeated requests for the last message, which may still be in flight (rule 30).
+    /// The backoff for resending the last message, which may still be in flight. It counts the receiver's repeated
+    /// requests (rule 30).
     resend: Backoff,
 }
 
@@ -102,7 +105,8 @@ impl Donor {
         }
     }
 
-    /// Restarts the timeout of a transfer to a neighbour. Has no effect if the donor is in another shard.
+    /// Restarts the timeout of a page transfer between two segments of this shard. Has no effect if the donor is in
+    /// another shard.
     pub(super) fn renew(&mut self, now_ms: u64, donor: SegmentId, receiver: Address) {
         let id = TransferId { pg: receiver.pg, donor, receiver: receiver.segment };
         if let Some(donation) = self.transfers.get_mut(&id) {
@@ -155,7 +159,8 @@ impl OutgoingTransfer {
         }
     }
 
-    /// The LSN that this transfer pins. Pages being read may be as of an earlier LSN than the newest request.
+    /// The oldest LSN whose page versions this transfer needs. Pages that are still being read may be as of an earlier
+    /// LSN than the newest request.
     fn pin(&self) -> Lsn {
         match self.state {
             DonorState::Waiting => self.at,
@@ -168,8 +173,8 @@ impl OutgoingTransfer {
         matches!(self.state, DonorState::Waiting).then_some(self.expires_at_ms)
     }
 
-    /// Whether to serve a request. Repeated requests are served less and less often, except for the first message,
-    /// which the receiver may have ignored when it arrived.
+    /// Whether to respond to a page request. Repeats of a request are served with increasing backoff. A request for the
+    /// first pages is always served, because the receiver may have ignored them when they arrived.
     fn should_serve(&mut self, to: Origin, first_page: PageId) -> bool {
         if self.last_sent.take_if(|sent| *sent != (to, first_page)).is_some() {
             self.resend.on_response();

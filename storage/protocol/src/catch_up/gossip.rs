@@ -13,13 +13,14 @@ use crate::ids::{Origin, SegmentId};
 use crate::message::{Address, Message};
 use crate::segment::SegmentCore;
 
-/// The interval between probes.
+/// The interval between probes, in which a segment without a known gap checks whether a peer has records that it
+/// missed.
 const PROBE_MS: u64 = 1_600;
 /// A group is idle when it has had no activity for this long.
 const IDLE_AFTER_MS: u64 = 3 * PROBE_MS;
 /// The maximum interval between requests that are not expected to return records.
 const MAX_PROBE_BACKOFF_MS: u64 = 1_000;
-/// The number of idle groups that probe at a time.
+/// The number of idle groups that check their peers for missed records at a time.
 const GROUPS_PER_PROBE: usize = 16;
 
 #[derive(Debug)]
@@ -29,9 +30,9 @@ pub(super) struct Gossip {
     rounds: u64,
     /// The active groups, each with the time at which it becomes idle.
     active_until_ms: BTreeMap<PgId, u64>,
-    /// The group at which the next probe of idle groups starts.
+    /// The first idle group to check its peers for missed records in the next probe.
     next_probed: PgId,
-    /// Each segment's SCL at its last opportunity to probe.
+    /// Each segment's SCL when it was last due to check its peers for missed records.
     probed_scls: BTreeMap<SegmentId, Lsn>,
     requests: BTreeMap<SegmentId, RecordRequest>,
 }
@@ -138,8 +139,8 @@ impl Gossip {
         self.active_until_ms = active;
     }
 
-    /// Whether a segment's SCL is unchanged since its last opportunity to probe. A segment that receives appends need
-    /// not probe.
+    /// Whether a segment's SCL is unchanged since the last call. A segment whose SCL advances is receiving appends, and
+    /// need not check its peers for missed records.
     fn is_scl_unchanged(&mut self, core: &SegmentCore) -> bool {
         let before = self.probed_scls.insert(core.control().address.segment, core.scl());
         before.is_none_or(|before| before == core.scl())
@@ -199,7 +200,8 @@ pub fn select_peer(core: &SegmentCore, turn: u64, local: &dyn LocalSegments) -> 
     connected.get(index as usize).copied()
 }
 
-/// Sends a tail segment's requests: for the full segments' positions, and for all pages if it must substitute for one.
+/// Sends a tail segment's periodic requests. It queries the full segments' positions, and requests all pages if it must
+/// temporarily replace a full segment.
 fn send_tail_requests(
     now_ms: u64,
     core: &mut SegmentCore,
@@ -217,7 +219,8 @@ fn send_tail_requests(
     }
 }
 
-/// Whether a segment may request records. It first waits for records being flushed, which may close the gap.
+/// Whether a segment may request missing records from its peers. It must first wait for the records being flushed,
+/// which may close the gap.
 fn may_request(core: &SegmentCore) -> bool {
     core.unflushed_count() == 0 && !core.is_retired()
 }

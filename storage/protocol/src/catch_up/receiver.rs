@@ -12,13 +12,14 @@ use crate::ids::{ControlToken, Origin, SegmentId};
 use crate::injected_bugs::{BugInjection, InjectedBug};
 use crate::message::{Address, Epochs, FillSource, ImageRequest, Images};
 
-/// No more pages are requested while this many messages are waiting to be staged.
+/// The maximum number of received messages whose pages may be waiting to be written to the staging area. At this limit,
+/// no more pages are requested.
 const MAX_STAGING: u32 = 4;
 
 /// The progress of a page transfer to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageProgress {
-    /// The first donor.
+    /// The first of the segments that supply the pages.
     pub source: SegmentId,
     /// The VDL as of which the pages are sent.
     pub at: Lsn,
@@ -42,14 +43,15 @@ pub(crate) struct ReceivingSegment {
 /// The action that a segment takes on a message with pages.
 pub(crate) enum PagesAction {
     Ignore,
-    /// Send an acknowledgement: the segment already has the records that the pages cover, but the sender may not know
+    /// Send an acknowledgement. The segment already has the records that the pages cover, but the sender may not know
     /// that.
     Acknowledge,
-    /// Record that this tail segment is stuck, because the records that it lacks no longer exist.
+    /// Record that this tail segment cannot continue, because its peers no longer have the records that it lacks.
     MarkTailStuck,
-    /// Accept the offer, and request the first message again starting from `coalesced`.
+    /// Accept the offered page transfer, but request its first message again, with all pages that changed after this
+    /// segment's coalesced LSN.
     Request(ImageRequest),
-    /// Send the requests that are due, because the offer may have changed the set of donors.
+    /// Send the page requests that are due, because the message may have changed the set of donor segments.
     RequestNext,
     /// Stage the pages in this range, and commit if they are the last.
     Stage {
@@ -58,12 +60,12 @@ pub(crate) enum PagesAction {
     },
 }
 
-/// The position that a segment reaches when a transfer completes.
+/// The log position that a segment reaches when a page transfer to it completes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferTarget {
     /// The VDL as of which the pages are sent.
     pub(crate) at: Lsn,
-    /// The group's last record at or below `at`.
+    /// The group's last record at or below `read_point`.
     pub(crate) pg_tail: Lsn,
 }
 
@@ -76,13 +78,13 @@ pub(crate) struct TransferReceiver {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReceiverState {
-    /// An offer has been accepted, but no pages have arrived yet.
+    /// The segment has accepted a peer's offer to send pages, but none have arrived yet.
     Requesting,
     /// Pages are arriving and being staged.
     Receiving,
     /// All pages have arrived and are being committed.
     Committing(ControlToken),
-    /// The pages are durable. The segment's positions advance once no history is being flushed.
+    /// The pages are durable. The segment's positions advance as soon as no truncation history is being flushed.
     Committed,
 }
 
@@ -90,7 +92,7 @@ enum ReceiverState {
 struct IncomingTransfer {
     state: ReceiverState,
     target: TransferTarget,
-    /// Pages without a record above this LSN are omitted.
+    /// The transfer includes only the pages that have a record above this LSN.
     above: Lsn,
     on_behalf_of: FillSource,
     sources: DonorRanges,
@@ -99,7 +101,8 @@ struct IncomingTransfer {
     sender: Origin,
     /// The number of messages that have arrived but are not staged yet.
     unstaged_messages: u32,
-    /// How many page numbers the accepted messages cover. It is counted independently of `sources`, as a cross-check.
+    /// The number of page numbers that the accepted messages cover. It is counted independently of the donors' ranges,
+    /// as a cross-check.
     covered_pages: u64,
 }
 
@@ -108,7 +111,7 @@ impl TransferReceiver {
         self.transfer.as_ref().map(|transfer| transfer.target)
     }
 
-    /// The target of a transfer that can no longer be abandoned.
+    /// The target position of the page transfer, if it is being committed and so can no longer be abandoned.
     pub(crate) fn committing_target(&self) -> Option<TransferTarget> {
         self.transfer.as_ref().filter(|transfer| !transfer.is_open()).map(|transfer| transfer.target)
     }
@@ -119,7 +122,7 @@ impl TransferReceiver {
         Some(ImageProgress { source: sources.all().first()?.segment, at: target.at, next_page })
     }
 
-    /// The donors of an unfinished transfer that have no timed-out request.
+    /// The segments that are supplying pages for an unfinished transfer and have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         let Some(transfer) = self.transfer.as_ref().filter(|t| t.is_open()) else { return Vec::new() };
         let sources = transfer.sources.all().iter();
@@ -157,9 +160,11 @@ impl TransferReceiver {
         open.map_or(PagesAction::Ignore, |transfer| transfer.accept(own, from, message))
     }
 
-    /// Handles a first message during a transfer with invited donors. From a new peer, it shows that the peer has all
-    /// records up to the target. From a donor, it means that the donor can no longer serve the target. Returns whether
-    /// the transfer continues.
+    /// Handles an offer (the first message of a page transfer) that arrives while a transfer with several donors is in
+    /// progress. Returns whether that transfer continues.
+    ///
+    /// An offer from a new peer shows that the peer has all records up to the target, so it can become a donor. An
+    /// offer from a current donor means that it can no longer serve the target.
     fn handle_other_offer(&mut self, from: Origin, offer: &Images) -> bool {
         let retry_limit = self.retry_limit;
         let is_shared = |t: &&mut IncomingTransfer| {
@@ -178,7 +183,8 @@ impl TransferReceiver {
         true
     }
 
-    /// Whether an offer would advance the segment without replacing a better transfer.
+    /// Whether to accept a peer's offer to send pages. It must advance the segment, and must not replace a better
+    /// transfer.
     fn should_accept_offer(&self, own: &ReceivingSegment, offer: &Images) -> bool {
         let is_better = self.transfer.as_ref().is_none_or(|transfer| {
             let is_later = offer.at > transfer.target.at && offer.above <= own.coalesced;
@@ -194,7 +200,8 @@ impl TransferReceiver {
         offer.above <= own.scl && offer.pg_tail > own.scl && is_better
     }
 
-    /// Returns the requests that are due, each with the sender handle of its donor's last message.
+    /// Returns the page requests that are due. Each comes with the connection handle on which its donor's last message
+    /// arrived.
     pub(crate) fn take_requests(&mut self, own: &ReceivingSegment) -> Vec<(Origin, ImageRequest)> {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.can_request_more()) else {
             return Vec::new();
@@ -244,7 +251,8 @@ impl TransferReceiver {
         self.transfer.take_if(|transfer| transfer.sources.all().is_empty());
     }
 
-    /// Records that the oldest message has been staged. Returns whether the transfer was waiting for that.
+    /// Records that the pages of the oldest message have been written to the staging area. Returns whether the transfer
+    /// was waiting for that.
     pub(crate) fn on_staged(&mut self) -> bool {
         let Some(transfer) = self.transfer.as_mut().filter(|t| t.unstaged_messages > 0) else { return false };
         transfer.unstaged_messages -= 1;
@@ -293,13 +301,14 @@ impl TransferReceiver {
         self.transfer = None;
     }
 
-    /// Called when a tail segment has trimmed its records up to `upto`. Ends a transfer of pages that are no newer.
+    /// Handles a tail segment's dropping of its records up to `upto`. If the pages being transferred are no newer than
+    /// that, the transfer ends.
     pub(crate) fn on_trimmed(&mut self, upto: Lsn) {
         self.transfer.take_if(|transfer| transfer.is_open() && transfer.target.pg_tail <= upto);
     }
 
-    /// Called when the segment's images are now valid only up to `coalesced`. Ends a transfer that omits more, because
-    /// it could not be complete.
+    /// Handles a decrease of the LSN up to which the segment's page images are valid. If the transfer omits pages that
+    /// changed after that LSN, it could not be complete, so it ends.
     pub(crate) fn on_coalesced_lowered(&mut self, coalesced: Lsn) {
         self.transfer.take_if(|transfer| transfer.is_open() && transfer.above > coalesced);
     }
@@ -364,8 +373,8 @@ impl IncomingTransfer {
         })
     }
 
-    /// Asserts that every page number was covered by a message as of the target, and that no omitted page has a record
-    /// that the segment's images lack.
+    /// Asserts that the transfer is complete: the received messages cover every page number, and the segment's existing
+    /// images are up to date for every page that was omitted.
     fn assert_complete(&self, own: &ReceivingSegment) {
         let (address, count) = (own.address, own.pages.end - own.pages.start);
         assert_eq!(self.covered_pages, count, "the transfer to {address:?} does not cover each page once");
@@ -417,7 +426,7 @@ mod tests {
 
     #[test]
     fn only_a_complete_transfer_is_committed() {
-        // Each case has the `above` LSN, where the only message ends, and whether the transfer is complete.
+        // Each case has the `changed_after` LSN, where the only message ends, and whether the transfer is complete.
         for (above, next_page, is_complete) in
             [(0, None, true), (5, None, true), (6, None, false), (5, Some(99), false)]
         {

@@ -6,21 +6,22 @@ use core::ops::Range;
 
 use crate::ids::{Origin, SegmentId};
 
-/// How many consecutive requests to a sole donor may time out before another donor is sought.
+/// How many consecutive page requests to the only donor segment may time out before another donor is sought.
 const MAX_TIMEOUTS: u32 = 4;
-/// The same limit for one of several donors. It is low because the others retain the page versions only while they get
-/// requests.
+/// How many consecutive page requests may time out when a transfer has several donor segments. It is low because the
+/// other donors retain the page versions only while they get requests.
 const MAX_TIMEOUTS_SHARED: u32 = 1;
 const MAX_DOUBLINGS: u32 = 16;
-/// The minimum size of a range after a split. For a small segment it is a sixteenth of the segment instead.
+/// The minimum number of pages in each half when a donor's page range is split. For a small segment it is a sixteenth
+/// of the segment instead.
 const MIN_RANGE_PAGES: u64 = 256;
 
-/// How many requests to a donor may time out. The limit persists across transfers, and doubles whenever a donor
-/// responds after exceeding it (rule 30).
+/// The number of page requests to a donor segment that may time out. The limit persists across transfers, and doubles
+/// whenever a donor responds after exceeding it (rule 30).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RetryLimit {
     doublings: u32,
-    /// The donor that last exceeded the limit.
+    /// The donor segment that last exceeded the limit on timeouts.
     overdue: Option<SegmentId>,
 }
 

@@ -8,7 +8,7 @@
 use super::*;
 use crate::ids::Zone;
 
-/// How many groups are compared with the store per `timeout_ms`.
+/// The number of groups whose membership is compared with the metadata store during each period of `timeout_ms`.
 const AUDITS_PER_TIMEOUT: u64 = 10;
 
 /// A request to the metadata store.
@@ -18,7 +18,8 @@ pub enum LayoutRequest {
     AllocateSegmentIds {
         /// The number of IDs to allocate.
         count: u64,
-        /// The lowest acceptable ID. A store that was rolled back would otherwise hand out some IDs again.
+        /// The lowest acceptable segment ID. A metadata store that was rolled back would otherwise hand out some IDs
+        /// again.
         at_least: u64,
     },
     /// Read a group's membership. The response is `Group`.
@@ -44,7 +45,7 @@ pub enum LayoutResponse {
     Epoch(VolumeEpoch),
     /// The write succeeded.
     Written,
-    /// A conflict, an error or a timeout.
+    /// The request failed with a conflict, an error or a timeout.
     Failed,
 }
 
@@ -156,8 +157,8 @@ impl MembershipCore {
         self.jobs.push_back(StoreJob::Publish(pg, membership, PublishStage::Read));
     }
 
-    /// Publishes a change's next membership, unless that is in progress. A spare node is activated once it has created
-    /// its segment.
+    /// Starts writing a change's next membership to the metadata store, unless that is in progress. A spare node is
+    /// activated once it has created its segment.
     pub(super) fn publish_once(&mut self, pg: PgId, change: &Change, next: Arc<Membership>) {
         for (_, Member { node, zone, .. }) in
             change.swaps.iter().filter(|_| change.step == ChangeStep::Creating)
@@ -190,7 +191,7 @@ impl MembershipCore {
         if self.bugs.has(InjectedBug::RepairReusesSegmentIds) { 0 } else { self.next_segment }
     }
 
-    /// Takes `count` segment IDs and returns the first, or `None` until the store has allocated them.
+    /// Takes `count` segment IDs and returns the first, or `None` until the metadata store has allocated them.
     pub(super) fn take_segment_ids(&mut self, count: u64) -> Option<u64> {
         let first = self.segment_ids.start;
         if first + count > self.segment_ids.end {
@@ -201,8 +202,8 @@ impl MembershipCore {
         Some(first)
     }
 
-    /// Requests the segment IDs that this tick lacked. Unused IDs are discarded, because a node treats the higher of
-    /// two IDs as the later segment.
+    /// Requests from the metadata store the segment IDs that this tick lacked. Unused IDs are discarded, because IDs
+    /// must be used in order: a node treats the higher of two IDs as the later segment.
     pub(super) fn request_segment_ids(&mut self, groups: &[Arc<Membership>]) {
         self.segment_ids = 0..0;
         let count = core::mem::take(&mut self.segment_ids_needed);
@@ -221,8 +222,9 @@ impl MembershipCore {
         }
     }
 
-    /// Republishes the groups' memberships round-robin, because readers rely on the store. This only reads, unless a
-    /// deposed writer's request took effect late or the store was rolled back.
+    /// Checks one group's membership in the metadata store, in round-robin order, and rewrites it if it is wrong.
+    /// Readers rely on the stored value. It can only be wrong if a deposed writer's request took effect late or the
+    /// store was rolled back.
     pub(super) fn audit(&mut self, writer: &WriterCore) {
         let (last, at_ms) = self.last_audit;
         let is_due = self.now_ms >= at_ms + self.timeout_ms / AUDITS_PER_TIMEOUT;

@@ -6,7 +6,7 @@ use crate::ids::Zone;
 /// The nodes that may store segments. Any other node that has segments is being drained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodePool {
-    /// The active nodes, which share their zone's segments.
+    /// The active nodes. The segments of each zone are spread over its active nodes.
     pub active: BTreeMap<NodeId, Zone>,
     /// The spare nodes, which become active to replace a node that stays unreachable.
     pub spares: BTreeMap<NodeId, Zone>,
@@ -103,8 +103,9 @@ impl MembershipCore {
         })
     }
 
-    /// Moves a segment if two active nodes of a zone differ by more than one segment, choosing the kind in which they
-    /// differ most. Only fully healthy groups take part, because a change makes the write quorum harder to meet.
+    /// Moves a segment between two active nodes of a zone whose segment counts differ by more than one. It moves the
+    /// kind of segment (full or tail) in which they differ most. Only fully healthy groups take part, because a change
+    /// makes the write quorum harder to meet.
     pub(super) fn rebalance(
         &mut self,
         writer: &mut WriterCore,

@@ -11,7 +11,8 @@ use crate::history::TruncationHistory;
 use crate::recovery_decision::{GroupReports, voters};
 use crate::volume_recovery::RecoveryCore;
 
-/// A recovery waits `timeout_ms` divided by this for slow segments before it repairs without them.
+/// The divisor of `timeout_ms` that gives the grace period for slow segments. After it, a recovery repairs the group
+/// without them.
 const GRACE_DIVISOR: u64 = 5;
 
 #[derive(Debug)]
@@ -25,9 +26,9 @@ pub(super) struct Repair {
 struct GroupHealth {
     /// The segments that accept records.
     present: Vec<SegmentId>,
-    /// The present segments that count in a read quorum.
+    /// The available segments that count in a read quorum.
     voters: Vec<SegmentId>,
-    /// The absent segments that are no longer waited for.
+    /// The unavailable segments that are no longer waited for.
     abandoned: Vec<SegmentId>,
     join_point: Lsn,
 }
@@ -76,9 +77,11 @@ impl MembershipCore {
         opening.set_paused(!self.changes.is_empty());
     }
 
-    /// Assesses a group from its seal reports. Returns `None` if the recovery need not or may not repair it.
-    /// Unresponsive segments are not enough reason (rule 21): the responding ones may be those that an earlier repair
-    /// abandoned, and the store may have lost that repair.
+    /// Assesses a group's health from its segments' reports to a recovery. Returns `None` if the recovery need not or
+    /// may not repair the group.
+    ///
+    /// Segments that are merely unresponsive do not justify a repair (rule 21). The responding ones may be those that
+    /// an earlier repair abandoned, and the metadata store may have lost that repair.
     fn assess_reports(&self, pg: PgId, group: &GroupReports) -> Option<GroupHealth> {
         let present: Vec<_> =
             group.reports.iter().filter(|r| r.is_healthy()).map(|r| r.from.segment).collect();
@@ -100,8 +103,8 @@ impl MembershipCore {
         is_due.then_some(GroupHealth { present, voters, abandoned, join_point })
     }
 
-    /// Starts a repair in an open volume. It supersedes a replacement that lacks its quorum, but not while that may be
-    /// being published.
+    /// Starts a repair of a group in an open volume. The repair supersedes a segment replacement that has lost its
+    /// quorum, unless the replacement's membership is being written to the metadata store.
     pub(super) fn begin_writer_repair(
         &mut self,
         writer: &mut WriterCore,
@@ -159,8 +162,8 @@ impl MembershipCore {
         Some(target)
     }
 
-    /// Chooses the members of one alternative to replace, and their new nodes. Returns `None` unless the alternative
-    /// has a read quorum and would regain a write quorum.
+    /// Chooses which members of the quorum pair `pair` to replace, and their new nodes. Returns `None` unless those
+    /// members still have a read quorum and would regain a write quorum.
     fn plan_repair(
         &self,
         pg: PgId,

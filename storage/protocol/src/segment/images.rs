@@ -125,7 +125,7 @@ impl SegmentCore {
         self.receiver.take_invitations(&own, members.filter(|peer| membership.is_full(*peer)))
     }
 
-    /// Reports that the pages of the oldest `StageImages` are staged.
+    /// Reports that the pages of the oldest `StageImages` request have been written to the staging area.
     pub(crate) fn on_images_staged(&mut self) {
         if self.receiver.on_staged() {
             self.request_next_images();
@@ -144,7 +144,7 @@ impl SegmentCore {
         self.receiver.target().is_some()
     }
 
-    /// The donors of the incoming transfer that have no timed-out request.
+    /// The segments that are supplying pages for the incoming transfer and have no timed-out request.
     pub(crate) fn responsive_donors(&self) -> Vec<SegmentId> {
         self.receiver.responsive_donors()
     }
@@ -168,23 +168,23 @@ impl SegmentCore {
         in_range && are_inside && !voided && message.pg_tail <= message.at
     }
 
-    /// Whether the images being committed include records that this history truncates. A correct peer never sends such
-    /// images, because they are as of a VDL.
+    /// Whether the page images being committed include records that this history truncates. A correct peer never sends
+    /// such images, because it only sends pages as of a durable LSN.
     pub(super) fn commits_truncated_records(&self, history: &TruncationHistory) -> bool {
         let target = self.receiver.committing_target();
         target.is_some_and(|target| history.is_truncated(target.pg_tail) || history.is_truncated(target.at))
     }
 
-    /// Whether a batch lies above a gap that a page transfer is closing, so that it would only wait. It can be fetched
-    /// from peers afterwards.
+    /// Whether a batch lies above a gap that a page transfer is closing. Such a batch need not be stored, because it
+    /// can be fetched from peers after the transfer.
     #[inline]
     pub(super) fn is_beyond_images(&self, batch: &RecordBatch) -> bool {
         let held = || if self.is_tail() { self.links.highest() } else { self.links.scl() };
         self.waits_for_images() && batch.summary().prev_pg_lsn() > held()
     }
 
-    /// Whether a page transfer is in progress to close a gap. A tail segment that substitutes for a full one may have
-    /// no gap.
+    /// Whether a page transfer is in progress to close a gap in the segment's records. A tail segment may also receive
+    /// pages without having a gap, when it temporarily replaces a full segment.
     #[inline]
     pub(super) fn waits_for_images(&self) -> bool {
         self.receiver.target().is_some_and(|target| !self.is_tail() || target.pg_tail > self.links.scl())
@@ -205,8 +205,9 @@ impl SegmentCore {
         self.queue(Output::CommitImages { token, point });
     }
 
-    /// Handles expiry of the retry timer, and returns the requests to resend. Each goes to its donor, or to the
-    /// accompanying sender handle if a recovery relays the pages.
+    /// Handles expiry of the page transfer's retry timer, and returns the requests to resend. If a recovery relays the
+    /// pages, each request comes with that recovery's connection handle. Otherwise it goes directly to the donor
+    /// segment.
     pub(crate) fn retry_image_requests(&mut self) -> Vec<(Option<Origin>, ImageRequest)> {
         self.receiver.on_timeout();
         let routed = |(origin, ask): (Origin, ImageRequest)| {
@@ -216,7 +217,7 @@ impl SegmentCore {
         self.receiver.take_requests(&own).into_iter().map(routed).collect()
     }
 
-    /// Reports that there is no connection to a donor.
+    /// Reports that there is no connection to a segment that supplies pages.
     pub(crate) fn on_source_gone(&mut self, source: SegmentId) {
         self.receiver.on_source_gone(source);
     }
@@ -232,8 +233,8 @@ impl SegmentCore {
         self.apply_committed_images();
     }
 
-    /// Advances the positions after a commit, once no history is being flushed. A pending history was validated against
-    /// the old positions.
+    /// Advances the segment's LSNs after received pages were committed. It waits while a truncation history is being
+    /// flushed, because that history was validated against the old LSNs.
     pub(super) fn apply_committed_images(&mut self) {
         let is_settled = self.promised.history == self.durable.history && self.health == Health::Running;
         if !is_settled {

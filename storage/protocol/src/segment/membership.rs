@@ -3,8 +3,8 @@
 use super::*;
 
 impl WriteMembership {
-    /// Whether this is a peer's notice, in response to gossip, that the segment was removed. It is the only membership
-    /// that a peer may send, and gets no response.
+    /// Whether this message is a peer's notice, in response to gossip, that the segment was removed from its group.
+    /// That is the only case in which a peer may send a membership, and it gets no response.
     pub fn is_retirement_notice(&self) -> bool {
         self.request == RequestId::new(0) && self.membership.member(self.to.segment).is_none()
     }
@@ -17,15 +17,16 @@ impl SegmentCore {
         self.durable.join_point().is_none()
     }
 
-    /// The request that a segment sends to a peer instead of `gap_request` while it waits for a recovery, to learn
-    /// whether it has been removed from the group.
+    /// Builds a request with which the segment checks whether a peer still considers it a member of the group. It is
+    /// sent instead of `gap_request` while the segment waits for a recovery.
     pub fn membership_probe(&self, peer: Address) -> Option<GapRequest> {
         let (from, epochs) = (self.durable.address.segment, self.durable.epochs());
         let is_waiting = self.durable.history.epoch() < epochs.volume && !self.is_retired();
         is_waiting.then_some(GapRequest { to: peer, from, epochs, scl: self.scl(), upto: self.scl() })
     }
 
-    /// The response to a peer that is not aware that it has been replaced.
+    /// Builds the response that notifies a peer that it has been removed from the group, if the peer is not aware of
+    /// that.
     pub(super) fn retirement_notice(&self, ask: &GapRequest) -> Option<Message> {
         let membership = &self.durable.membership;
         (ask.epochs.membership < membership.epoch() && membership.member(ask.from).is_none()).then(|| {
@@ -38,9 +39,10 @@ impl SegmentCore {
         })
     }
 
-    /// Marks a replacement segment as joined once it has everything that was durable at its join point (rule 8). Not
-    /// during a recovery: more records may have become durable without it, and those are only on a write quorum of its
-    /// membership once the history arrives.
+    /// Marks a replacement segment as joined once it has everything that was durable when it was added (rule 8).
+    ///
+    /// This is deferred during a recovery. More records may have become durable without the segment, and they are only
+    /// known to be on a write quorum of its membership once the recovery's truncation history arrives.
     #[inline]
     pub(super) fn join_if_reached(&mut self) {
         if !self.promised.joined {

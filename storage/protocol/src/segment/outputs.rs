@@ -13,7 +13,7 @@ use crate::ids::{ControlToken, Origin, PersistToken, RequestId};
 use crate::message::*;
 use crate::stored_page::StoredPage;
 
-/// Positions that are persisted with every batch.
+/// The writer's VDL and read floor, which a segment persists with every batch of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Positions {
     /// The volume epoch under which the batch was received.
@@ -26,10 +26,11 @@ pub struct Positions {
     pub read_floor: Lsn,
 }
 
-/// The positions from which a segment starts: those of a new segment, or those found on disk before its log is scanned.
+/// The LSNs from which a segment's state machine starts: those of a new segment, or those found on disk before its log
+/// is scanned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestorePoint {
-    /// Every record up to this LSN is present, linked and durable. It is at or below `persisted_vdl`.
+    /// The LSN up to which the segment durably has every record, without a gap. It is at or below `persisted_vdl`.
     pub linked: Lsn,
     /// The highest VDL persisted.
     pub persisted_vdl: Lsn,
@@ -46,23 +47,24 @@ pub struct RestorePoint {
 /// The requester of records, which determines the form of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordRequester {
-    /// A recovery, which gets one `Records` message with this request ID.
+    /// The requester is a recovery, which gets one `Records` message with this request ID.
     Recovery(RequestId),
-    /// This peer, which gets `Fill` messages from the start of the range on.
+    /// The requester is this peer segment, which gets `GapFill` messages from the start of the range on.
     Peer(Address),
 }
 
 /// An action that the driver must perform for a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Write the records and positions to the log, flush, and call `on_persisted`. Requests must be logged in token
-    /// order, except that positions-only requests may overtake others and complete with `on_positions_persisted`.
+    /// Write the records, the VDL and the read floor to the log, flush, and call `on_persisted`. Requests must be
+    /// logged in token order. A request without records may overtake others, and then completes with
+    /// `on_positions_persisted`.
     PersistRecords {
         /// Identifies this persist request.
         token: PersistToken,
-        /// The records, or `None` if only the positions are new.
+        /// The records, or `None` if only the VDL or read floor is new.
         batch: Option<RecordBatch>,
-        /// The positions to log with the records.
+        /// The VDL and read floor to log with the records.
         positions: Positions,
     },
     /// Durably replace the stored control state, then call `on_control_persisted`.
@@ -72,33 +74,33 @@ pub enum Output {
         /// The state to store.
         control: ControlState,
     },
-    /// The records of this persist request do not count, even if they reach the log, because the epoch changed before
-    /// they were durable. They must not be applied or sent to a peer. This is output before the flush completes.
+    /// Ignore the records of this persist request even if they reach the log, because the epoch changed before they
+    /// were durable. They must not be applied or sent to a peer. This is output before the flush completes.
     Discard {
         /// The persist request whose records are discarded.
         token: PersistToken,
     },
-    /// A new history is in effect. Remove truncated records from every index, and drop page images above the start of a
-    /// truncated range and anything else materialised from such records.
+    /// A new truncation history is in effect. Remove truncated records from every index, and drop page images above the
+    /// start of a truncated range and anything else materialised from such records.
     HistoryInstalled {
         /// The new history.
         history: Arc<TruncationHistory>,
-        /// The SCL under the new history. It may have decreased.
+        /// The SCL after applying the new truncation history. It may have decreased.
         scl: Lsn,
     },
     /// The read is accepted: build the page from the records up to the read point and no higher, and send a
     /// `PageReply`.
     ServePage {
-        /// The requester.
+        /// The driver's handle for the sender of the request.
         to: Origin,
         /// The read request.
         read: ReadPage,
     },
-    /// Read the linked records of a range from the log and send them. The message must carry the epochs given here, not
-    /// those in effect when the read finishes, so that records of a since-replaced history are not mistaken for the new
-    /// one's (rule 7).
+    /// Read a range of records at or below SCL from the log and send them. The message must carry the epochs given
+    /// here, not those in effect when the read finishes. Otherwise records that were truncated in the meantime could be
+    /// mistaken for valid ones (rule 7).
     ServeRecords {
-        /// The requester.
+        /// The driver's handle for the sender of the request.
         to: Origin,
         /// The kind of requester, which determines the form of the response.
         requester: RecordRequester,
@@ -111,20 +113,21 @@ pub enum Output {
         /// The maximum size of the response. At least one record is sent regardless.
         max_bytes: u32,
     },
-    /// Build the segment's pages as of `at` that changed above `above`, starting at `first_page`, and send them as
-    /// `Images`, one message per request. The driver must immediately pass this to `CatchUp` as `PagesRequested`, which
-    /// pins `at`.
+    /// Build the requested pages and send them as `Images`, one message per request. The response template gives the
+    /// read point, the first page, and the LSN after which a page must have changed. The driver must immediately pass
+    /// this to `CatchUp` as `PagesRequested`, which pins the read point.
     ServeImages {
-        /// The requester.
+        /// The driver's handle for the sender of the request.
         to: Origin,
         /// The message to send, without its pages and `next_page`.
         offer: Images,
     },
-    /// Stage these pages, durably or not. They become part of the segment all at once with `CommitImages`.
+    /// Write these received pages to a staging area, durably or not. They become part of the segment all at once with
+    /// `CommitImages`.
     StageImages {
         /// Whether these are the first pages of a transfer. Any previously staged pages are then dropped.
         is_first: bool,
-        /// The range of page numbers to stage. Higher pages come from another donor.
+        /// The range of page numbers to stage. Pages beyond it are supplied by another segment.
         pages: Range<u64>,
         /// The highest LSN that any of the pages may have.
         upto: Lsn,
@@ -136,33 +139,34 @@ pub enum Output {
     CommitImages {
         /// Identifies this commit request.
         token: ControlToken,
-        /// The positions that the images correspond to.
+        /// The segment's LSNs once the images are committed.
         point: RestorePoint,
     },
     /// Send a message.
     Send {
-        /// The destination.
+        /// The driver's handle for the recipient.
         to: Origin,
         /// The message to send.
         message: Message,
     },
 }
 
-/// An [`Output`] in less than half the size. The two outputs that occur for every copy of every batch are not boxed.
+/// A [`SegmentOutput`] in less than half the size. The two outputs that occur for every copy of every batch are not
+/// boxed.
 #[derive(Debug)]
 pub enum CompactOutput {
-    /// The same as [`Output::PersistRecords`].
+    /// Write the records to the log and flush, as for [`SegmentOutput::PersistRecords`].
     PersistRecords {
         /// Identifies this persist request.
         token: PersistToken,
-        /// The records, or `None` if only the positions are new.
+        /// The records, or `None` if only the VDL or read floor is new.
         batch: Option<RecordBatch>,
-        /// The positions to log with the records.
+        /// The VDL and read floor to log with the records.
         positions: Positions,
     },
-    /// An [`Output::Send`] of an acknowledgement.
+    /// Send an acknowledgement, as for [`SegmentOutput::Send`].
     Ack {
-        /// The destination.
+        /// The driver's handle for the recipient.
         to: Origin,
         /// The acknowledgement to send.
         ack: AppendAck,

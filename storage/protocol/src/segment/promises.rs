@@ -3,7 +3,8 @@
 use super::*;
 
 impl SegmentCore {
-    /// Promises an epoch, and responds with a report taken after the promise is flushed (rules 3 and 4).
+    /// Handles a recovery's seal request: promises to reject older epochs, and responds with a report taken after that
+    /// promise is flushed (rules 3 and 4).
     pub(super) fn on_seal(&mut self, from: Origin, mut seal: Seal) {
         if let Err(reason) = self.check_promise(seal.volume_epoch) {
             return self.reject(from, seal.request, reason);
@@ -27,11 +28,12 @@ impl SegmentCore {
         self.check_order();
     }
 
-    /// Replaces the whole history with another, which takes effect once it is durable.
+    /// Replaces the segment's whole truncation history with another, which takes effect once it is durable.
     ///
-    /// The new history is nearly always newer. But if a recovery finds a history that is unknown to some group's read
-    /// quorum, that history's writer never opened the volume. The recovery then overwrites it with its base history, or
-    /// its copies of records that are live under the base history would be rejected as truncated.
+    /// The new history is nearly always newer. The exception is when the stored one was left by a recovery that never
+    /// completed, which shows in that some group's read quorum lacks it. The next recovery then overwrites it with the
+    /// older history that it starts from. Otherwise the valid records that it copies here would be rejected as
+    /// truncated.
     pub(super) fn on_write_history(&mut self, from: Origin, write: &WriteHistory) {
         if let Err(reason) = self.admit_history(write) {
             return self.reject(from, write.request, reason);
@@ -202,8 +204,8 @@ impl SegmentCore {
         }
     }
 
-    /// The SCL that the segment would have under a later history, or `None` if that history truncates records that
-    /// cannot be undone here.
+    /// The SCL that the segment would have after applying a later truncation history, or `None` if that history
+    /// truncates records that cannot be undone here.
     pub fn scl_under(&self, history: &crate::history::TruncationHistory) -> Option<Lsn> {
         crate::recovery_decision::live_scl(&self.report(RequestId::new(0)), history)
     }

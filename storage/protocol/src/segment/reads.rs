@@ -14,9 +14,11 @@ impl SegmentCore {
         }
     }
 
-    /// Checks that a read can be served: the epochs and history match, the read point is not below the floor, and the
-    /// segment is complete **as far as the read point needs**. Comparing with the VDL instead would be wrong both ways:
-    /// a segment of an idle group would never qualify, and one that still lacks its own records could.
+    /// Checks that a page read can be served: the epochs and truncation history match, the read point is not below the
+    /// read floor, and the segment has **its group's records up to the read point**.
+    ///
+    /// Comparing SCL with the VDL instead would be wrong both ways: a segment of an idle group would never qualify, and
+    /// one that still lacks records of its group could.
     ///
     /// # Errors
     /// Returns why the requester must try another segment, or must first refresh its epochs.
@@ -46,8 +48,8 @@ impl SegmentCore {
         Ok(())
     }
 
-    /// Whether a recovery's base history is enough to serve this read (rule 28). The history that follows may truncate
-    /// any record above the group's tail.
+    /// Whether a page read can be served while a recovery is still running (rule 28). The page must not depend on any
+    /// record above the group's recovered last record, because the recovery may still truncate those.
     fn can_serve_early_read(&self, read: &ReadPage) -> bool {
         let ControlState { history, history_writer, joined, .. } = &self.durable;
         let has_base = *history_writer == read.epochs.volume && history.epoch() > VolumeEpoch::ZERO;
@@ -62,7 +64,7 @@ impl SegmentCore {
     /// Checks that every page of a range can be served.
     ///
     /// # Errors
-    /// Same as [`SegmentCore::admit_read`].
+    /// Same as [`SegmentCore::check_page_read`].
     pub fn admit_range(&self, range: &ReadRange) -> Result<(), RejectReason> {
         let page =
             ReadRange::pages(range.first.page, range.page_mask).last().ok_or(RejectReason::WrongPage)?;

@@ -101,13 +101,13 @@ impl SegmentCore {
         self.links.scl().min(self.persisted.vdl)
     }
 
-    /// The newest positions that are durable.
+    /// The newest VDL and read floor that are durable.
     pub fn persisted_positions(&self) -> Positions {
         self.persisted
     }
 
-    /// Where a log scan must start after a restart. Records above `linked` must still be in the log, and are passed to
-    /// `restore_batch`.
+    /// The LSNs from which the segment would be restored after a restart. Records above its `complete_lsn` must still
+    /// be in the log, and are passed to `restore_batch`.
     pub fn restore_point(&self) -> RestorePoint {
         RestorePoint {
             linked: self.links.base(),

@@ -10,9 +10,10 @@ use redoubt_page::PageId;
 use super::*;
 use crate::ids::SegmentId;
 
-/// How long a stuck tail segment waits for the full segments before it substitutes for one.
+/// How long a stalled tail segment waits for the full segments to catch up. After that it fetches all pages, to
+/// temporarily act as a full segment itself.
 const SUBSTITUTE_AFTER_MS: u64 = 1_800;
-/// The interval at which a substituting tail segment requests pages from the next peer.
+/// How long a tail segment that is fetching all pages waits for a response before it tries the next peer.
 const NEXT_PEER_MS: u64 = 400;
 
 #[derive(Debug, Default)]
@@ -20,33 +21,34 @@ pub(super) struct TailState {
     is_log_only: bool,
     /// For each full segment, the LSN up to which it has reported having records that no recovery can truncate.
     full_segment_lsns: BTreeMap<SegmentId, Lsn>,
-    /// A durable record that the full segments are expected to reach. Waiting for the newest record would not work,
-    /// because it is always ahead of their responses.
+    /// The durable record that this tail segment is waiting for all full segments to reach. It stays fixed until they
+    /// do, because the newest record would always be ahead of their responses.
     awaited_lsn: Lsn,
-    /// A record up to which every full segment has all records.
+    /// The LSN up to which every full segment has all records, so that this tail segment may drop them.
     trimmable_lsn: Lsn,
     stuck: Option<StuckTail>,
-    /// The sender handle of the newest recovery. While it runs, peers send pages only through it.
+    /// The driver's handle for the newest recovery. While that recovery runs, peers send pages only through it.
     recovery: Option<Origin>,
 }
 
-/// A tail segment's positions at the time that it became stuck.
+/// A tail segment's LSNs at the time that it stalled, because it lacked either log space or records that its peers no
+/// longer have.
 #[derive(Clone, Copy, Debug)]
 struct StuckTail {
     coalesced: Lsn,
-    /// The SCL if the segment is missing records, or `None` if it lacks log space.
+    /// The segment's SCL if it stalled because of missing records, or `None` if it stalled for lack of log space.
     scl: Option<Lsn>,
     substitution: SubstitutionState,
 }
 
-/// The progress of a stuck tail segment towards substituting for a full one.
+/// The progress of a stalled tail segment towards temporarily acting as a full segment.
 #[derive(Clone, Copy, Debug)]
 enum SubstitutionState {
     /// The timer has not started. It starts with the next gossip round.
     TimerNotStarted,
-    /// Waiting for the full segments.
+    /// The tail segment is waiting for the full segments to catch up.
     Waiting { until_ms: u64 },
-    /// Requesting all pages from its peers, round-robin.
+    /// The tail segment is requesting all pages from its peers, round-robin.
     Requesting { next_ms: u64, peer_index: usize },
 }
 
@@ -73,31 +75,32 @@ impl SegmentCore {
         !self.durable.membership.is_full(self.durable.address.segment) && !self.is_retired()
     }
 
-    /// Whether the segment cannot build pages, because it has trimmed records or is retired.
+    /// Whether the segment has only a log and cannot build pages, because it has dropped records or was removed from
+    /// its group.
     pub fn is_log_only(&self) -> bool {
         self.tail.is_log_only || self.is_retired()
     }
 
-    /// Sets whether the segment is log-only. Set this before trimming records and after a restart, and clear it once a
-    /// peer's pages are committed.
+    /// Sets whether the segment has only a log and cannot build pages. Set this before dropping records and after a
+    /// restart, and clear it once a peer's pages are committed.
     pub fn set_log_only(&mut self, is_log_only: bool) {
         self.tail.is_log_only = is_log_only && !self.bugs.has(InjectedBug::ImagesUsedAfterTrimming);
     }
 
-    /// The record up to which the segment may trim, whether or not it has that record, if it is above the coalesced
-    /// LSN. Call `on_coalesced` once the trim is durable.
+    /// The LSN up to which this tail segment may drop its records, or `None` if that is not above the coalesced LSN.
+    /// The segment need not have a record with that LSN. Call `on_coalesced` once the records are durably dropped.
     pub fn trimmable_lsn(&self) -> Option<Lsn> {
         Some(self.tail.trimmable_lsn).filter(|upto| *upto > self.coalesced)
     }
 
-    /// Whether the segment cannot continue until it trims records or receives pages.
+    /// Whether this tail segment cannot continue until it may drop records or receives pages.
     pub fn is_stuck(&self) -> bool {
         let stands =
             |s: StuckTail| s.coalesced == self.coalesced && s.scl.is_none_or(|scl| scl == self.scl());
         self.tail.stuck.is_some_and(stands)
     }
 
-    /// Reports that the log needs space, but its records may not be trimmed yet.
+    /// Reports that this tail segment's log is out of space, but its records may not be dropped yet.
     pub fn on_log_full(&mut self) {
         let substitution = self
             .tail
@@ -107,7 +110,7 @@ impl SegmentCore {
         self.tail.stuck = Some(StuckTail { coalesced: self.coalesced, scl: None, substitution });
     }
 
-    /// Handles a full segment's response to `tail_requests`.
+    /// Handles a full segment's response to this tail segment's status request.
     pub fn on_peer_status(&mut self, status: &Status) {
         if !self.is_tail() || !self.full_segments().any(|full| full == status.from.segment) {
             return;
@@ -134,8 +137,8 @@ impl SegmentCore {
             && (self.is_stuck() || self.tail.trimmable_lsn.max(self.coalesced) < self.received.pg_tail)
     }
 
-    /// The requests that a tail segment sends in each gossip round. Each goes to the accompanying sender handle, or
-    /// else to the segment that it addresses.
+    /// Returns the requests that a tail segment sends in each gossip round. A request that comes with a connection
+    /// handle is relayed by a recovery. The others go directly to the segment that they address.
     pub(crate) fn tail_requests(&mut self, now_ms: u64) -> Vec<(Option<Origin>, Message)> {
         self.tail.stuck = self.tail.stuck.filter(|_| self.is_stuck());
         let turn = self.tail.stuck.as_mut().and_then(|stuck| stuck.substitution.advance(now_ms));
@@ -152,7 +155,8 @@ impl SegmentCore {
             .collect()
     }
 
-    /// Marks the segment as stuck after it was offered pages, because the records that it lacks no longer exist.
+    /// Marks this tail segment as stalled. It is called when a peer offers pages, which means that the records that the
+    /// segment lacks no longer exist.
     pub(super) fn mark_stuck(&mut self, from: Origin) {
         if !self.is_stuck() {
             self.tail.stuck = Some(StuckTail {

@@ -44,7 +44,7 @@ impl LocalSegments for Shard {
     }
 }
 
-/// A node process with segment 1.
+/// Creates the state of a separate node process that stores segment 1.
 fn node_process() -> (CatchUp, Shard) {
     (CatchUp::new(1, true), Shard { segments: vec![segment()].into(), is_connected: true })
 }
@@ -70,7 +70,7 @@ enum Step {
 
 const TICK: Step = Step::Event(CatchUpEvent::Tick);
 
-/// A message from a donor to segment 1.
+/// Builds a message with pages from the segment `donor` to segment 1.
 fn pages(donor: u64, at: u64, first_page: u64, next_page: Option<u64>) -> Images {
     Images {
         to: address(),
@@ -103,7 +103,8 @@ fn describe(action: CatchUpAction, shard: &Shard) -> String {
     }
 }
 
-/// Runs a table. Each row has the time, the step, and the expected actions followed by the resulting pin.
+/// Runs a table of test steps. Each row has the time, the step, and the expected actions followed by the LSN that is
+/// pinned afterwards.
 fn run_table((machine, shard): &mut (CatchUp, Shard), table: Vec<(u64, Step, &str)>) {
     for (row, (now_ms, step, expected)) in table.into_iter().enumerate() {
         let events = match step {

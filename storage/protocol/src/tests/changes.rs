@@ -99,7 +99,8 @@ impl World {
         self.nodes[node].image_commits.clear();
     }
 
-    /// The live writer with the newest epoch, which the metadata store would allow to change a membership.
+    /// The index of the live writer with the newest epoch. The metadata store would only allow that writer to change a
+    /// membership.
     fn current_writer(&mut self) -> Option<usize> {
         let epoch = self.epoch;
         self.writers.iter().position(|w| w.alive && w.core.volume_epoch() == epoch)

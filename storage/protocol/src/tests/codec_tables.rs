@@ -269,7 +269,8 @@ fn messages_round_trip() {
     assert_eq!(kinds, (1..=27).collect::<Vec<u8>>(), "every kind is in the table");
 }
 
-/// Other builds depend on the encoding, so these bytes may only change with the protocol version.
+/// Checks the encoding against fixed bytes. Other builds depend on it, so these bytes may only change with the protocol
+/// version.
 #[test]
 fn encoding_matches_golden_bytes() {
     let ack = AppendAck { from: address(), volume_epoch: epoch(12), scl: lsn(0x0a0b) };
@@ -412,7 +413,7 @@ fn control_states_round_trip() {
     assert!(ControlState::for_new_segment(&early).is_err(), "a history from the future");
 }
 
-/// The expected values for `every_message_kind_matches_its_golden_digest`, in the order of `messages`.
+/// The expected kind, length and digest of each message's encoding, in the order of `sample_messages`.
 const GOLDEN: [(u8, usize, u32); 50] = [
     (1, 170, 0x82135cbc),
     (1, 60, 0xde3321fe),

@@ -141,8 +141,8 @@ fn full_and_tail_segments() {
     assert!(membership.has_tails() && !six_members(1).has_tails());
 }
 
-/// A record written to ABCF before G replaces F must be seen by every later read quorum. The empty G must not count in
-/// one, or DEG would miss the record.
+/// A joining segment must not count in read quorums. Suppose that a record is written to segments A, B, C and F, and
+/// then the empty G starts to replace F. A read from D, E and G would miss the record.
 #[test]
 fn counting_a_joining_segment_would_make_reads_miss_writes() {
     let old = six_members(1);

@@ -190,7 +190,7 @@ fn truncated_records_of_an_absent_segment_do_not_count() {
     assert_eq!((decision.vcl, decision.vdl, decision.tails), (lsn(51), lsn(5), vec![lsn(5), lsn(0)]));
 }
 
-/// The base history has the minimum, over all groups, of each group's highest history epoch.
+/// A recovery starts from the truncation history whose epoch is the lowest among the groups' newest ones.
 #[test]
 fn the_history_of_an_incomplete_recovery_is_ignored() {
     let (opened, unopened) = (history(2, &[(0, 10, 2)]), history(3, &[(0, 10, 2), (12, 110, 3)]));

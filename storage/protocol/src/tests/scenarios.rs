@@ -12,7 +12,7 @@ use crate::message::Message;
 use crate::replacement::{ReplacementCore, ReplacementState};
 use crate::volume_recovery::RecoveryState;
 
-/// The segments of group 1.
+/// The node index of segment A, the first of group 1's six segments A to F.
 const A: usize = 6;
 const B: usize = 7;
 const C: usize = 8;
@@ -103,8 +103,8 @@ fn finish(world: &mut World) {
     world.truth.check_converged(&world.nodes, &world.memberships);
 }
 
-/// A record is on D, E and F, and in A's queue, when a recovery that reaches A, B and C seals A. If A's flush still
-/// counted, the old writer would have its write quorum without the recovery seeing the record.
+/// Scenario: a record is on segments D, E and F, and in A's flush queue, when a recovery that reaches A, B and C seals
+/// A. If A's flush still counted, the old writer would have its write quorum without the recovery seeing the record.
 fn flush_completes_after_seal(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
@@ -127,7 +127,8 @@ fn flush_completes_after_seal(bug: InjectedBug) {
     finish(&mut world);
 }
 
-/// A, B and C have promised a newer epoch. A restarts, and then the old writer reaches A, D, E and F.
+/// Scenario: segments A, B and C have promised to reject the old writer's epoch. A restarts, and then the old writer
+/// reaches A, D, E and F.
 fn promise_survives_restart(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[D, E, F]);
@@ -148,8 +149,8 @@ fn promise_survives_restart(bug: InjectedBug) {
     finish(&mut world);
 }
 
-/// Like `flush_completes_after_seal`, but A's log is flushed before its promise. A must report its state as of the
-/// durable promise, and must not acknowledge a record that the report omits.
+/// Scenario: like `flush_completes_after_seal`, but segment A's log is flushed before its new epoch. A must report its
+/// state as of the time that the epoch is durable, and must not acknowledge a record that the report omits.
 fn report_is_taken_after_promise(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, D, E, F]);
@@ -167,8 +168,8 @@ fn report_is_taken_after_promise(bug: InjectedBug) {
     finish(&mut world);
 }
 
-/// A recovery that includes B truncates a record that only A had. Then B receives a copy of it, which A had sent
-/// earlier in response to B's gossip.
+/// Scenario: a recovery that includes segment B truncates a record that only segment A had. Then B receives a copy of
+/// the record, which A had sent earlier in response to B's gossip.
 fn late_gossip_revives_nothing(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A]);
@@ -193,8 +194,8 @@ fn late_gossip_revives_nothing(bug: InjectedBug) {
     finish(&mut world);
 }
 
-/// A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery reaches only D, E
-/// and G.
+/// Scenario: segments A, B, C and F acknowledge a record. Then the empty G starts to replace F, and the next recovery
+/// reaches only D, E and G.
 fn joiner_counts_late(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, B, C, F]);
@@ -207,9 +208,9 @@ fn joiner_counts_late(bug: InjectedBug) {
     finish(&mut world);
 }
 
-/// G is about to replace F, with its join point at the current PGCL. Before the change is installed, A, B, C and F
-/// accept another record. G gets everything up to its join point from D and E, and so votes when the next recovery
-/// reaches these three.
+/// Scenario: segment G is about to replace F, and must catch up to the current PGCL. Before the change is installed, A,
+/// B, C and F accept another record. G catches up to the old PGCL from D and E, and so counts in the quorum when the
+/// next recovery reaches these three.
 fn nothing_passes_the_join_point(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[A, B, C, D, E, F]);
@@ -252,9 +253,9 @@ fn advance_replacement(world: &mut World, machine: &mut ReplacementCore) -> Repl
     }
 }
 
-/// A, B, C and D acknowledge records while E and F lag. A's disk is wiped, and it returns as the empty G. Its peers'
-/// logs do not go back far enough, so G needs pages. A recovery that reaches only E, F and G must wait while G is
-/// empty, and must find everything once G is complete.
+/// Scenario: segments A, B, C and D acknowledge records while E and F lag. A's disk is wiped, and it returns as the
+/// empty G. Its peers' logs do not go back far enough, so G needs pages. A recovery that reaches only E, F and G must
+/// wait while G is empty, and must find everything once G is complete.
 fn wiped_while_two_lag(is_filled: bool) {
     let mut world = world(InjectedBug::None);
     let up = [A, B, C, D];
@@ -310,7 +311,7 @@ fn wiped_while_two_lag(is_filled: bool) {
     finish(&mut world);
 }
 
-/// A record is only on D, E and F, and the next recovery reaches only A, B and C.
+/// Scenario: a record is only on segments D, E and F, and the next recovery reaches only A, B and C.
 fn three_acks_are_not_a_write_quorum(bug: InjectedBug) {
     let mut world = world(bug);
     append_and_deliver(&mut world, 0, &[D, E, F]);

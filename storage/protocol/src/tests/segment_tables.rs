@@ -347,7 +347,8 @@ fn histories_are_ordered_by_their_writer_first() {
     check(&mut core, "no@2 BadRecords");
 }
 
-/// Positions received with records are persisted with them, or ahead of them if there is no space for records.
+/// A VDL and read floor that arrive with records are persisted with them, or ahead of them if there is no space for
+/// records.
 #[test]
 fn positions_do_not_wait_for_the_records_they_came_with() {
     let mut core = segment();

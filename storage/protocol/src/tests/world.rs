@@ -534,7 +534,7 @@ impl World {
     }
 }
 
-/// The first linked, live records of a range that are in one log frame.
+/// The first untruncated records of an LSN range that follow each other without a gap within one log frame.
 fn linked_part(disk: &Disk, after: Lsn, upto: Lsn) -> Option<RecordBatch> {
     let history = &disk.control.history;
     disk.log.iter().filter_map(|(batch, _)| batch.as_ref()).find_map(|batch| {

@@ -129,7 +129,7 @@ fn records_are_numbered_and_linked() {
     assert_eq!(cpls, [53, 54]);
 }
 
-/// With PGCLs of 53 and 54 that cover all records, VCL is 54: a group without newer records does not hold it back.
+/// A group without newer records does not hold back VCL. With PGCLs of 53 and 54 that cover all records, VCL is 54.
 #[test]
 fn vcl_and_vdl_follow_pgcls() {
     // Each case has the acknowledged LSNs of groups 0 and 1, then the expected VCL, VDL and group tails.
@@ -365,7 +365,8 @@ fn positions_are_announced_without_records() {
     );
 }
 
-/// While G is replacing F, records must reach a write quorum of both outcomes.
+/// While one segment is replacing another, records must reach a write quorum both with the old segment and with the new
+/// one.
 #[test]
 fn a_membership_change_needs_both_write_quorums() {
     let pg = PgId::new(0);

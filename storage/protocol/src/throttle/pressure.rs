@@ -6,16 +6,19 @@ use core::ops::Range;
 use super::{LIGHT_BYTES_PER_MS, ThrottleCause};
 
 const MAX_PERMILLE: u64 = 1000;
-/// The range of log usage over which a node slows down writers, in thousandths of the space above the share that it may
-/// fill lazily.
+/// The range of a node's log usage over which writers are increasingly slowed down. Usage is in thousandths of the log
+/// space above the coalescing threshold.
 const LOG_FILL: Range<u64> = 750..950;
 const LOG_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(1 << 20).expect("not zero");
-/// The range of lag over which a reader slows down writers. It is lowered if the reader would be evicted first.
+/// The range of a reader's lag over which writers are increasingly slowed down. It is lowered if the reader would
+/// otherwise be evicted first.
 const READER_LAG_BYTES: Range<u64> = (4 << 20)..(36 << 20);
 const READER_MIN_BYTES_PER_S: NonZeroU64 = NonZeroU64::new(4 << 20).expect("not zero");
 
-/// A limit on the write rate. It starts with no effect at a threshold lag, and the rate falls with the square of the
-/// further lag down to a minimum. Writers thus settle at the rate of the slow component, and are never stopped.
+/// A limit on the write rate, caused by a lagging reader, archive or node.
+///
+/// It has no effect up to a threshold lag. Beyond that, the rate falls with the square of the further lag, down to a
+/// minimum. Writers thus settle at the rate of the slow component, and are never stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pressure {
     /// The component that is lagging.
@@ -31,25 +34,26 @@ impl Pressure {
         (permille > 0).then_some(Self { cause, permille, min_bytes_per_s })
     }
 
-    /// The pressure from a node that has reported this log usage.
+    /// The write rate limit caused by a node that has reported this log usage, if any.
     pub fn from_log_fill(fill_permille: u16) -> Option<Self> {
         Self::new(ThrottleCause::Coalescing, fill_permille.into(), LOG_FILL, LOG_MIN_BYTES_PER_S)
     }
 
-    /// The pressure from a reader that is evicted when it is `max_lag_bytes` behind.
+    /// The write rate limit caused by a lagging reader, if any. The reader is evicted when it is `max_lag_bytes`
+    /// behind.
     pub fn from_reader_lag(lag_bytes: u64, max_lag_bytes: u64) -> Option<Self> {
         let end = READER_LAG_BYTES.end.min(max_lag_bytes / 2);
         let range = READER_LAG_BYTES.start.min(end / 2)..end;
         Self::new(ThrottleCause::Reader, lag_bytes, range, READER_MIN_BYTES_PER_S)
     }
 
-    /// The pressure from the archive. It starts when half of the archiver's buffers are in use, and peaks at three
-    /// quarters.
+    /// The write rate limit caused by a lagging archive, if any. It starts when half of the archiver's buffers are in
+    /// use, and is strictest at three quarters.
     pub fn from_archive_lag(lag_bytes: u64, buffer_bytes: u64, min_bytes_per_s: NonZeroU64) -> Option<Self> {
         Self::new(ThrottleCause::Archive, lag_bytes, buffer_bytes / 2..buffer_bytes / 4 * 3, min_bytes_per_s)
     }
 
-    /// The pressure that allows the lowest rate.
+    /// The limit that allows the lowest write rate.
     pub fn strongest(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().max_by_key(|pressure| pressure.time_us(1 << 20))
     }
@@ -60,8 +64,8 @@ impl Pressure {
         u64::from(bytes) * self.permille * self.permille / self.min_bytes_per_s
     }
 
-    /// The rate up to which a session counts as light. It falls to a sixteenth as a log fills, because many light
-    /// sessions can fill it too.
+    /// The write rate above which a session counts as writing in bulk. It falls to a sixteenth as a node's log fills,
+    /// because many slower sessions can fill it too.
     pub(super) fn light_bytes_per_ms(self) -> u32 {
         match self.cause {
             ThrottleCause::Coalescing => LIGHT_BYTES_PER_MS >> (4 * self.permille / MAX_PERMILLE),
@@ -69,7 +73,8 @@ impl Pressure {
         }
     }
 
-    /// Whether light sessions are slowed down too. Only the archive does that, when it is about to lose records.
+    /// Whether all sessions are slowed down, and not only those that write in bulk. Only the archive does that, when it
+    /// is about to lose records.
     pub(super) fn slows_light_sessions(self) -> bool {
         self.cause == ThrottleCause::Archive && self.permille == MAX_PERMILLE
     }

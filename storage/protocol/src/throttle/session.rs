@@ -1,18 +1,18 @@
-//! Tracks a session's recent writes, and whether they make it a heavy session.
+//! Tracks a session's recent writes, and whether they count as bulk writes.
 
-/// A session requests admission each time that it has appended this many bytes.
+/// The number of bytes that a session may append between two requests for admission by the write throttle.
 pub const PORTION_BYTES: u32 = 64 << 10;
-/// The mask for times, which are stored as milliseconds in 31 bits. When they wrap, one light portion may count as
-/// heavy.
+/// The mask for times, which are stored as milliseconds in 31 bits. When they wrap, a slow session may be mistaken for
+/// a bulk writer once.
 const TIME_MASK: u32 = u32::MAX >> 1;
 
-/// The data that a session has appended since its last admission.
+/// A summary of what a session has appended since the write throttle last admitted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Portion {
     /// The number of bytes appended.
     pub bytes: u32,
     elapsed_ms: u32,
-    /// Whether the same transaction also wrote the previous portion.
+    /// Whether the session's previous admission was within the same transaction.
     pub(super) is_in_large_transaction: bool,
 }
 
@@ -27,8 +27,8 @@ impl Portion {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentWrites {
     unadmitted_bytes: u32,
-    /// The time of the last admission, shifted left by one. The low bit is set if it was within the current
-    /// transaction.
+    /// The time at which the throttle last admitted the session, shifted left by one. The low bit is set if that was
+    /// within the current transaction.
     last_admission: u32,
 }
 
@@ -43,26 +43,27 @@ impl RecentWrites {
         Self { unadmitted_bytes: self.unadmitted_bytes.saturating_add(bytes), ..self }
     }
 
-    /// The number of bytes appended since the last admission.
+    /// The number of bytes that the session has appended since the throttle last admitted it.
     #[inline]
     pub fn unadmitted_bytes(self) -> u32 {
         self.unadmitted_bytes
     }
 
-    /// Whether the session must request admission in the middle of a transaction.
+    /// Whether the session must request admission from the write throttle now, even in the middle of a transaction.
     #[inline]
     pub fn is_due(self) -> bool {
         self.unadmitted_bytes >= PORTION_BYTES
     }
 
-    /// Whether the session must request admission between two transactions. The threshold is lower there, because the
-    /// session holds no locks. A transaction of less than half a portion thus never waits.
+    /// Whether the session must request admission from the write throttle between two transactions. The threshold is
+    /// half as high there, because the session holds no locks. A transaction of less than half of
+    /// [`BYTES_PER_ADMISSION`] thus never waits.
     #[inline]
     pub fn is_due_between_transactions(self) -> bool {
         self.unadmitted_bytes >= PORTION_BYTES / 2
     }
 
-    /// The portion for which the session requests admission.
+    /// Summarizes the writes for which the session requests admission from the throttle.
     pub fn portion(self, now_us: u64) -> Portion {
         let elapsed_ms = ((now_us / 1000) as u32).wrapping_sub(self.last_admission >> 1) & TIME_MASK;
         Portion {
@@ -72,13 +73,13 @@ impl RecentWrites {
         }
     }
 
-    /// Returns the counters right after an admission.
+    /// Returns a session's counters right after the throttle has admitted it.
     pub fn after_admission(now_us: u64) -> Self {
         Self { unadmitted_bytes: 0, last_admission: ((now_us / 1000) as u32) << 1 | 1 }
     }
 
-    /// Returns the counters after a transaction ends. Bytes that still need admission are dropped, or the next
-    /// transaction would wait for them while it holds locks.
+    /// Returns the counters after a transaction ends. If enough bytes are counted to need admission, the count is
+    /// reset. Otherwise the next transaction would wait for those bytes while it holds locks.
     #[inline]
     #[must_use]
     pub fn after_transaction(self) -> Self {

@@ -1,4 +1,4 @@
-//! The window of bytes that heavy sessions may have above VDL: the measured write rate times a target delay.
+//! The window of bytes that bulk writers may have above VDL: the measured write rate times a target delay.
 //!
 //! A *probe* records the backlog at some point in time, and ends when all of it is durable. Its duration is how long a
 //! commit at that time would have waited. The target is a few milliseconds, or a multiple of the *base delay*, which is
@@ -13,21 +13,24 @@ use redoubt_page::Lsn;
 use super::Backlog;
 use crate::injected_bugs::{BugInjection, InjectedBug};
 
-/// The target delay while other sessions commit: the greater of a fixed time in microseconds and a multiple of the base
-/// delay.
+/// The commit delay that bulk writes may cause while other sessions are committing. It is the greater of a fixed time
+/// in microseconds and a multiple of the unloaded write latency.
 const SHARED_TARGET: (u64, u64) = (7_000, 3);
-/// The target delay while no other session commits. Larger writes use the disks more efficiently.
+/// The commit delay that bulk writes may cause while no other session is committing: a fixed time in microseconds, and
+/// a multiple of the unloaded write latency. It is long, because larger writes use the disks more efficiently.
 const ALONE_TARGET: (u64, u64) = (60_000, 24);
-/// How long `SHARED_TARGET` applies after a commit.
+/// How long `CONTENDED_TARGET_DELAY` applies after another session has committed during a bulk write.
 const SHARED_FOR_US: u64 = 1_000_000;
-/// The interval between measurements of the base delay. The lower of the last two is used.
+/// The interval between measurements of the base delay, which is the write latency without bulk records ahead. The
+/// lower of the last two measurements is used.
 const BASE_PERIOD_US: u64 = 2_000_000;
-/// Once the bulk records are durable, heavy sessions wait until this many commits have been timed, or for
-/// `SAMPLING_US`.
+/// The number of commits that are timed to measure the unloaded write latency. Bulk writers are paused until then, or
+/// for `MAX_SAMPLING_US` at most.
 const BASE_SAMPLES: u32 = 4;
 const SAMPLING_US: u64 = 20_000;
 const INITIAL_BYTES_PER_S: u64 = 32 << 20;
-/// Each measurement moves the rate estimate by the difference divided by this.
+/// The smoothing of the write rate estimate. Each measurement moves the estimate by its difference from the estimate,
+/// divided by this.
 const SMOOTHING: u64 = 4;
 const US_PER_S: u64 = 1_000_000;
 
@@ -35,18 +38,18 @@ const US_PER_S: u64 = 1_000_000;
 struct Probe {
     started_us: u64,
     backlog: Backlog,
-    /// Whether the probe measures the base delay, because the backlog had no earlier portion of a heavy session.
+    /// Whether this probe measures the unloaded write latency, because no earlier bulk records were ahead of it.
     measures_base: bool,
 }
 
-/// The phase of the current period's base delay measurement.
+/// The phase of the periodic measurement of the unloaded write latency.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
-    /// The window is open.
+    /// No measurement is in progress, and bulk writers may proceed.
     Open { until_us: u64 },
-    /// The window is closed until the records up to `upto` are durable.
+    /// Bulk writers are paused until the records up to `upto` are durable.
     Draining { upto: Lsn },
-    /// The window is closed while the commits of light sessions are timed.
+    /// Bulk writers are paused while the commits of other sessions are timed.
     Sampling { until_us: u64, samples: u32 },
 }
 
@@ -55,7 +58,7 @@ pub(super) struct Window {
     max_bytes: u64,
     probes: VecDeque<Probe>,
     bytes_per_s: u64,
-    /// The minimum base delay of the previous period and of the current one.
+    /// The lowest unloaded write latency measured in the previous period and in the current one.
     base_us: [Option<u64>; 2],
     phase: Phase,
     shared_until_us: u64,
@@ -73,7 +76,8 @@ impl Window {
         }
     }
 
-    /// The window size. A heavy session is admitted while the backlog is at most this.
+    /// The window size in bytes. A session that writes in bulk may continue only while the records that are not durable
+    /// yet fit in the window.
     pub(super) fn bytes(&self, now_us: u64, bugs: BugInjection) -> u64 {
         match self.phase {
             _ if bugs.has(InjectedBug::WindowInBytes) => self.max_bytes,
@@ -82,7 +86,7 @@ impl Window {
         }
     }
 
-    /// The time until which heavy sessions must wait because commits are being timed.
+    /// The time until which bulk writers are paused because other sessions' commits are being timed, if they are.
     pub(super) fn sampling_until_us(&self, now_us: u64) -> Option<u64> {
         match self.phase {
             Phase::Sampling { until_us, samples } if now_us < until_us && samples < BASE_SAMPLES => {
@@ -102,7 +106,7 @@ impl Window {
         self.shared_until_us = now_us + SHARED_FOR_US;
     }
 
-    /// Records that a heavy session has appended a portion.
+    /// Records that a session that writes in bulk has requested admission for its latest writes.
     pub(super) fn on_portion(&mut self, now_us: u64, backlog: Backlog, bugs: BugInjection) {
         let mut measures_base = self.probes.is_empty();
         match self.phase {
@@ -123,7 +127,7 @@ impl Window {
         self.start_probe(Probe { started_us: now_us, backlog, measures_base });
     }
 
-    /// Records that the backlog is being sent.
+    /// Records that the records which are not durable yet are being sent.
     pub(super) fn on_send(&mut self, now_us: u64, backlog: Backlog) {
         if self.probes.is_empty() && self.sampling_until_us(now_us).is_some() {
             self.start_probe(Probe { started_us: now_us, backlog, measures_base: true });

@@ -3,8 +3,8 @@
 use crate::backoff::Backoff;
 use crate::ids::RequestId;
 
-/// The initial number of bytes of records requested at once. It doubles after a fast copy and halves after a slow one,
-/// so that even a slow link shows progress.
+/// The initial number of bytes of records that a recovery copies per request. The amount doubles after a fast copy and
+/// halves after a slow one, so that even a slow link shows progress.
 const INITIAL_COPY_BYTES: u32 = 128 << 10;
 const MIN_COPY_BYTES: u32 = 32 << 10;
 const MAX_COPY_BYTES: u32 = 1 << 20;
@@ -48,7 +48,8 @@ impl CopyPacer {
         }
     }
 
-    /// Called when the segment has received more records or a different history.
+    /// Records that the segment has received more records or a different truncation history, and adapts the request
+    /// size to how long that took.
     pub(super) fn on_progress(&mut self) {
         let is_quick = self.backoff.on_response() <= QUICK_TICKS;
         let bytes = if is_quick { self.max_bytes * 2 } else { self.max_bytes / 2 };

@@ -9,8 +9,8 @@ use crate::injected_bugs::InjectedBug;
 use crate::writer::WriterCore;
 
 impl RecoveryCore {
-    /// Requests reads before the volume is fully open. Once its decision is made, the recovery then fails rather than
-    /// change it.
+    /// Requests that page reads be allowed before the volume is fully open. The recovered VDL then cannot change once
+    /// it is decided: the recovery fails instead.
     pub fn request_early_reads(&mut self) {
         self.early_reads_requested = true;
     }
@@ -32,13 +32,13 @@ impl RecoveryCore {
         }
     }
 
-    /// Defers writing the new history. A previous writer that has a read lease from the unreachable segments must stop
-    /// serving before the first commit.
+    /// Sets whether writing the new truncation history is deferred, which also delays the first commit. A previous
+    /// writer may still have a read lease from the unreachable segments, and must stop serving before that commit.
     pub fn defer_history(&mut self, is_held: bool) {
         self.is_history_deferred = is_held;
     }
 
-    /// Passes the final memberships to a writer that started early and has sent nothing yet.
+    /// Passes the final memberships to a writer that was created before the recovery finished and has sent nothing yet.
     pub fn pass_memberships_to(&self, writer: &mut WriterCore) {
         for (pg, group) in (0_u32..).map(PgId::new).zip(&self.groups) {
             writer.reset_membership(pg, Arc::clone(&group.reports.membership));

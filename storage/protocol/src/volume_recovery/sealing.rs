@@ -11,7 +11,8 @@ impl RecoveryCore {
         self.is_sealed
     }
 
-    /// The groups for which no write quorum, or no read quorum of voters, has reported.
+    /// The groups for which too few segments have reported: no write quorum, or no read quorum of undamaged, caught-up
+    /// segments.
     pub fn groups_without_quorum(&self) -> impl Iterator<Item = (PgId, &GroupReports)> {
         let short =
             (0_u32..).map(PgId::new).zip(&self.groups).filter(|(_, group)| !group.is_sealed(self.bugs));
@@ -61,7 +62,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Pauses or resumes the recovery. It must not act while a repair may be being published.
+    /// Pauses or resumes the recovery. It must be paused while a repaired membership is being written to the metadata
+    /// store.
     pub(crate) fn set_paused(&mut self, is_held: bool) {
         self.is_paused = is_held;
     }
@@ -104,7 +106,8 @@ impl RecoveryCore {
 }
 
 impl GroupProgress {
-    /// Whether a write quorum has promised the epoch, and a read quorum of voters has the membership.
+    /// Whether the group is sealed: a write quorum has promised the epoch, and a read quorum of undamaged, caught-up
+    /// segments has the membership.
     fn is_sealed(&self, bugs: BugInjection) -> bool {
         let GroupReports { membership, reports } = &self.reports;
         let is_sound = |segment| self.segments.iter().any(|c| c.segment == segment && c.clean);
@@ -118,7 +121,7 @@ impl GroupProgress {
         membership.write().is_met(is_sound) && self.has_read_quorum(bugs, holds)
     }
 
-    /// Whether the voters for which `counts` is true form a read quorum.
+    /// Whether the undamaged, caught-up segments for which `counts` is true form a read quorum.
     pub(super) fn has_read_quorum(
         &self,
         bugs: BugInjection,

@@ -7,12 +7,12 @@ use crate::injected_bugs::InjectedBug;
 use crate::segment_lookup::{SegmentLookup, SegmentLookupReply};
 use crate::survey::{StoredLayout, SurveyCore};
 
-/// How many ticks a survey with a tentative result waits for the remaining nodes.
+/// The number of ticks that a layout survey with a tentative result waits for the remaining nodes.
 const STRAGGLER_TICKS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Verification {
-    /// The request ID used for all of this recovery's seals.
+    /// The request ID used for all of this recovery's seal requests.
     pub(super) seal_request: RequestId,
     nodes: Vec<(NodeId, Zone)>,
     stored: StoredLayout,
@@ -54,13 +54,13 @@ impl RecoveryCore {
         self.survey().map(SurveyCore::poll_lookups).unwrap_or_default()
     }
 
-    /// Whether the volume is known to have no other groups.
+    /// Whether the recovery has verified that the volume has no groups other than those that it started with.
     pub fn has_all_groups(&self) -> bool {
         self.check.as_ref().is_none_or(|check| check.has_passed)
             || self.bugs.has(InjectedBug::NoSurveyAfterSealing)
     }
 
-    /// Whether a voter may have promised this epoch to another recovery.
+    /// Whether a segment's report shows that it may have promised this epoch to another recovery.
     pub(super) fn is_contested_by(&self, report: &SealReport) -> bool {
         let is_foreign = self.check.as_ref().is_some_and(|check| check.seal_request != report.request);
         is_foreign && report.joined && !self.is_sealed && !self.bugs.has(InjectedBug::EpochShared)
@@ -70,8 +70,8 @@ impl RecoveryCore {
         self.check.as_mut()?.survey.as_mut().map(|(survey, _)| survey)
     }
 
-    /// Discards the survey after a membership change, because the sealed segments may not be those that an earlier
-    /// writer uses.
+    /// Discards the layout survey after a membership change. It must be repeated, because the segments sealed so far
+    /// may not be those that an earlier writer uses.
     pub(super) fn reset_survey(&mut self) {
         if let Some(check) = &mut self.check {
             (check.survey, check.has_passed) = (None, false);
@@ -85,8 +85,8 @@ impl RecoveryCore {
         }
     }
 
-    /// Surveys the end of the volume for further groups, once a read quorum of group 0 is sealed. After that, no
-    /// earlier writer can finish adding a group.
+    /// Queries the nodes for groups beyond the last known one. This starts once a read quorum of group 0 is sealed,
+    /// because after that no earlier writer can finish adding a group.
     pub(super) fn check_groups(&mut self) {
         let is_running = matches!(self.state, RecoveryState::Sealing | RecoveryState::Copying);
         if self.has_all_groups() || !is_running || !self.groups[0].has_read_quorum(self.bugs, |_| true) {

@@ -15,9 +15,10 @@ pub(super) struct Group {
     membership: Arc<Membership>,
     /// A membership that is being installed. Until it takes effect, writes must meet its quorum too.
     pending: Option<Arc<Membership>>,
-    /// A membership that is about to be published. PGCL must not pass its join point without its write quorum.
+    /// A membership that is about to be written to the metadata store. PGCL may only advance past its new segment's
+    /// join LSN with its write quorum.
     expected: Option<Arc<Membership>>,
-    /// For a repair, the quorum that must store `pending` for it to take effect.
+    /// During a repair, the quorum of surviving segments that must store the pending membership for it to take effect.
     survivors: Option<QuorumSet>,
     links: Vec<Link>,
     /// The records that have not been sent yet.
@@ -26,7 +27,7 @@ pub(super) struct Group {
     retained: VecDeque<RecordBatch>,
     /// The sequence number of the oldest retained batch, counted from the writer's start.
     first_seq: u64,
-    /// The number of leading batches at or below PGCL, which are retained only for slow segments.
+    /// The number of retained batches that a write quorum has acknowledged. They are retained only for slow segments.
     covered_batches: usize,
     covered_bytes: u64,
     /// The group's last record.
@@ -133,7 +134,8 @@ impl Group {
         self.links.iter().any(|link| self.link_has_pending(link))
     }
 
-    /// A bit mask of the links that have a message due. Two memberships together have fewer than 64 segments.
+    /// A bit mask of the segments that have a message due to be sent, by index. Two memberships together have fewer
+    /// than 64 segments.
     pub(super) fn due_links(
         &self,
         pace: Pace,
@@ -185,19 +187,19 @@ impl Group {
         }
     }
 
-    /// Whether the open batch may be sent, if up to `batches` may be in flight.
+    /// Whether the batch being filled may be sent now, given that up to `batches` may be in flight.
     fn may_close(&self, batches: usize) -> bool {
         self.retained.len() - self.covered_batches < batches || self.open_batch.len_bytes() >= BULK_BYTES
     }
 
-    /// Whether the leading segments alone can advance PGCL.
+    /// Whether the segments that were fastest with the last batch still form a write quorum by themselves.
     fn leaders_suffice(&self) -> bool {
         let leads = |s: SegmentId| self.links.iter().any(|l| l.segment == s && l.is_leading && l.is_ready());
         let mut memberships = [&self.membership].into_iter().chain(&self.pending).chain(&self.expected);
         memberships.all(|membership| membership.write().is_met(leads))
     }
 
-    /// Passes the next message for the link at index `at` to `send`, if there is one.
+    /// Passes the next message for the segment at index `at` to `send`, if there is one.
     #[inline]
     pub(super) fn send_next(
         &mut self,
@@ -237,8 +239,8 @@ impl Group {
         );
     }
 
-    /// The next batch that the segment at index `at` has not been sent and does not have. If that is the open batch, it
-    /// is closed now, just as it is sent.
+    /// Returns the next batch to send to the segment at index `at`, skipping those that it already has. If that is the
+    /// batch being filled, it is closed now, just as it is sent.
     #[inline]
     fn next_batch(&mut self, at: usize) -> Option<RecordBatch> {
         loop {
@@ -287,16 +289,16 @@ impl Group {
         }
     }
 
-    /// Updates `idle_range` before the record `next` is pushed. Logs may also contain truncated records up to
-    /// `truncated_upto`.
+    /// Updates the LSN range in which the group has no record, before the record `next` is appended. The range starts
+    /// at `truncated_upto` or later, because the segments' logs may contain truncated records up to there.
     pub(super) fn update_idle_range(&mut self, read_floor: Lsn, truncated_upto: Lsn, next: Lsn) {
         if self.last <= read_floor {
             self.idle_range = (self.last.max(truncated_upto), next);
         }
     }
 
-    /// Schedules announcements of the VDL and read floor to the segments that need them. Returns whether the group
-    /// stays awake.
+    /// Schedules sending the VDL and read floor to the segments that need them. Returns whether the group stays active,
+    /// rather than becoming idle.
     pub(super) fn announce_positions(&mut self, vdl: Lsn, floor: Lsn, bugs: BugInjection) -> bool {
         let last = if bugs.has(InjectedBug::IdleGroupsNotified) { Lsn::MAX } else { self.last };
         let useful_floor = floor.min(if floor < self.idle_range.1 { self.idle_range.0 } else { last });
@@ -408,7 +410,8 @@ impl Group {
         WriterEvent::Wake(from)
     }
 
-    /// Records that the history is durable on the segment. Its membership may still have to be queried.
+    /// Records that the truncation history is durable on the segment. The segment's membership may still have to be
+    /// queried.
     pub(super) fn on_history_written(&mut self, from: Address) -> WriterEvent {
         let Some(link) = self.link(from.segment) else { return WriterEvent::Nothing };
         if !matches!(link.state, LinkState::WritingHistory { .. }) {
@@ -418,7 +421,7 @@ impl Group {
         WriterEvent::Wake(from)
     }
 
-    /// Records that the segment has the history, and has reported this membership epoch.
+    /// Records the membership epoch that a segment has reported. The segment is known to have the truncation history.
     pub(super) fn on_membership_reported(
         &mut self,
         from: Address,
@@ -515,8 +518,8 @@ impl Group {
         }
     }
 
-    /// Makes the pending membership take effect once its epoch is on a write quorum of both memberships, or on a
-    /// repair's survivors.
+    /// Makes the pending membership take effect once enough segments have stored it. That takes a write quorum of both
+    /// the old and the new membership, or for a repair a read quorum of the old one.
     fn settle_membership(&mut self) {
         let Some(pending) = &self.pending else { return };
         let links = &self.links;

@@ -21,9 +21,9 @@ pub(super) struct SendContext<'a> {
 pub(super) enum LinkState {
     /// The segment is not connected, or cannot serve requests.
     Down,
-    /// The segment's positions must be queried.
+    /// The segment's status (its epochs and SCL) must be queried.
     Querying { sent: bool },
-    /// The history must be written to the segment.
+    /// The truncation history must be written to the segment.
     WritingHistory { sent: bool },
     /// The membership must be written to the segment.
     WritingMembership { sent: bool },
@@ -42,16 +42,16 @@ pub(super) struct Link {
     pub(super) membership_epoch: MembershipEpoch,
     /// The sequence number of the next batch to send, counted from the group's first.
     pub(super) next_seq: u64,
-    /// Whether the positions must be sent even without records.
+    /// Whether the VDL and read floor must be sent to the segment even without records.
     pub(super) must_announce: bool,
     /// The VDL and read floor that the segment should have, unless a message was lost.
     pub(super) sent_positions: Option<(Lsn, Lsn)>,
-    /// The VDL and read floor that the segment last reported. `None` while it still needs positions to count in
-    /// quorums.
+    /// The VDL and read floor that the segment last reported. It is `None` while a joining segment still needs them in
+    /// order to count in quorums.
     pub(super) confirmed_positions: Option<(Lsn, Lsn)>,
-    /// Whether the segment's positions must be queried.
+    /// Whether the segment must be queried for its VDL and read floor.
     pub(super) must_probe: bool,
-    /// Whether the segment was among those that last advanced PGCL.
+    /// Whether the segment was in the write quorum that last advanced PGCL.
     pub(super) is_leading: bool,
     /// The segment's SCL at the last tick, used to detect a lack of progress. `None` after a resend or a disconnect.
     pub(super) scl_at_last_tick: Option<Lsn>,
@@ -118,8 +118,8 @@ impl Link {
         }
     }
 
-    /// Schedules a handshake request without a response to be resent. Returns whether records should be resent instead,
-    /// because the segment is ready but its SCL has not advanced since the last tick.
+    /// Handles a tick. If a handshake request has no response yet, it is scheduled to be resent. Returns true if
+    /// records should be resent, because the segment is ready but its SCL has not advanced since the last tick.
     pub(super) fn on_tick(&mut self) -> bool {
         match &mut self.state {
             LinkState::Querying { sent }

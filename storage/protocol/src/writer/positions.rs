@@ -13,7 +13,7 @@ pub struct SegmentView {
     pub segment: SegmentId,
     /// The segment's SCL, as last reported under the writer's epoch.
     pub scl: Lsn,
-    /// Whether the segment is connected and has the current history and membership.
+    /// Whether the segment is connected and has the current truncation history and membership.
     pub ready: bool,
 }
 
@@ -53,12 +53,14 @@ impl WriterCore {
         self.read_floor
     }
 
-    /// The LSN above which up to the allocation limit of LSNs may be allocated.
+    /// The LSN from which the limit on LSN allocation is measured: VDL, or the end of the last truncated range if that
+    /// is higher.
     pub fn allocation_base(&self) -> Lsn {
         self.vdl.max(self.history.end())
     }
 
-    /// Bytes of the records above VDL, including those that their own group has acknowledged.
+    /// The total size of the records above VDL. It includes records that a write quorum of their group has already
+    /// acknowledged.
     pub fn unacked_bytes(&self) -> u64 {
         self.unacked_bytes
     }
@@ -83,8 +85,8 @@ impl WriterCore {
         self.groups.get(pg.get() as usize).map(Group::pgcl)
     }
 
-    /// The group's last record at or below the current VDL. It is valid for any read point up to that VDL, but a tail
-    /// obtained *before* the read point was established is not valid for it (rule 14).
+    /// The group's last record at or below the current VDL. It can be used with any read point up to that VDL. So
+    /// obtain it *after* the read point, never before (rule 14).
     pub fn pg_tail(&self, pg: PgId) -> Option<Lsn> {
         self.groups.get(pg.get() as usize).map(Group::tail)
     }

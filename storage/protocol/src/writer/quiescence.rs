@@ -7,7 +7,7 @@
 use super::*;
 
 impl WriterCore {
-    /// The groups that are not quiescent. No other group has anything to send.
+    /// The groups that are not idle. No other group has anything to send.
     pub fn awake_groups(&self) -> &[PgId] {
         &self.awake_groups
     }
@@ -29,8 +29,8 @@ impl WriterCore {
         });
     }
 
-    /// Sends the VDL to a group even if it is idle. Without a quorum, this is the only evidence for a salvage that the
-    /// group lacks no records.
+    /// Sends the current VDL to a group even if it is idle. If the group later loses its quorum, that VDL is the only
+    /// evidence for `redoubt salvage` that its segments lack no records.
     pub fn refresh_positions(&mut self, pg: PgId) {
         let vdl = self.vdl;
         self.wake(pg).into_iter().for_each(|group| group.refresh_positions(vdl));

@@ -4,7 +4,8 @@ use super::*;
 
 use crate::ids::RequestId;
 
-/// A set of one group's segments, by index. It is only valid until the writer handles its next event.
+/// The segments of one group that have a message due to be sent, as a set of indexes. It is only valid until the writer
+/// handles its next event.
 #[derive(Clone, Copy, Debug)]
 pub struct DueSegments {
     pg: PgId,
@@ -50,29 +51,30 @@ impl WriterCore {
         group.release_stragglers(self.max_straggler_bytes);
     }
 
-    /// The segments of a group for which `has_pending` and `is_due` are true, on nodes that pass `accepts_node`.
+    /// The segments of a group that have a message which `pace` allows to be sent now, on nodes that pass
+    /// `accepts_node`.
     pub fn due_segments(&self, pg: PgId, pace: Pace, accepts_node: impl Fn(NodeId) -> bool) -> DueSegments {
         let group = self.groups.get(pg.get() as usize).filter(|_| self.fenced_by.is_none());
         DueSegments { pg, links: group.map_or(0, |group| group.due_links(pace, self.bugs, accepts_node)) }
     }
 
-    /// The segments in `due` for which `has_pending` and `is_due` are still true.
+    /// The segments in `due` that still have a message which `pace` allows to be sent now.
     pub fn still_due(&self, due: DueSegments, pace: Pace) -> DueSegments {
         DueSegments { links: due.links & self.due_segments(due.pg, pace, |_| true).links, ..due }
     }
 
-    /// Whether a driver with this pace should call `poll_send` for a segment now.
+    /// Whether this pacing allows sending a message to the segment now.
     pub fn is_due(&self, to: Address, pace: Pace) -> bool {
         self.groups.get(to.pg.get() as usize).is_some_and(|group| group.is_due(to.segment, pace, self.bugs))
     }
 
-    /// Whether `poll_send` would return a message.
+    /// Whether there is a message waiting to be sent to the segment.
     pub fn has_pending(&self, to: Address) -> bool {
         let group = self.groups.get(to.pg.get() as usize);
         self.fenced_by.is_none() && group.is_some_and(|g| g.has_pending(to.segment))
     }
 
-    /// Whether `has_pending` is true for any segment of a group.
+    /// Whether there is a message waiting to be sent to any segment of a group.
     pub fn has_any_pending(&self, pg: PgId) -> bool {
         self.fenced_by.is_none() && self.groups.get(pg.get() as usize).is_some_and(Group::has_any_pending)
     }

@@ -56,7 +56,8 @@ fn member_removed_from_the_allowlist_is_disconnected() {
     volume.wait_durable_blocking(model.put(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
 
-/// The node's certificate is signed by the authority, but that alone is not enough.
+/// A node that is missing from the allowlist is not used, even though the cluster's authority has signed its
+/// certificate.
 #[test]
 fn node_missing_from_the_allowlist_is_not_used() {
     let (nodes, admitted, last) = (Nodes::start(), MemberAllowlist::default(), NodeId::new(6));
@@ -71,7 +72,7 @@ fn node_missing_from_the_allowlist_is_not_used() {
     }
 }
 
-/// A node's certificate does not allow acting as a writer: no segment promises it an epoch.
+/// A node's certificate does not allow acting as a writer: no segment accepts its attempt to open the volume.
 #[test]
 fn a_node_cannot_write() {
     let nodes = Nodes::start();

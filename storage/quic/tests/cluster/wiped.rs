@@ -150,7 +150,8 @@ fn node_down_for_longer_than_the_logs_cover_gets_page_images() {
     model.check_all(&volume, last);
 }
 
-/// Peers do not send a page that has not changed meanwhile.
+/// A node that receives page images must keep the changes that are only in its log, because its peers do not send pages
+/// that have not changed since it went down.
 #[test]
 fn node_receiving_page_images_keeps_changes_held_only_in_its_log() {
     let mut nodes = Nodes::start_with(small_logs());

@@ -1,4 +1,5 @@
-//! The invariants of the growth simulation, which must hold whatever the metadata store contains.
+//! The invariants of the simulation that adds protection groups to a volume. They must hold whatever the metadata store
+//! contains.
 
 use redoubt_protocol::{Epochs, ReadPage, StoredLayout, WriterCore};
 
@@ -18,7 +19,8 @@ impl RecoveredState {
 }
 
 impl World {
-    /// Checks a survey's result. Recovery would detect these errors too, but would then be stuck.
+    /// Checks the volume layout that a process has rebuilt by querying the nodes. Recovery would detect errors in it
+    /// too, but would then be stuck.
     pub(super) fn check_surveyed(
         &self,
         stored: &StoredLayout,

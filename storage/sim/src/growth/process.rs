@@ -1,5 +1,5 @@
-//! A model compute process. It surveys, recovers, writes, grows and repairs the volume, driving the state machines in
-//! the same order as `storage/client`.
+//! A model compute process. It rebuilds the volume's layout from the nodes, and recovers, writes, extends and repairs
+//! the volume, driving the state machines in the same order as `storage/client`.
 
 use redoubt_page::{Op, OpsBuf, PageKind};
 use redoubt_protocol::{
@@ -15,7 +15,8 @@ const ALLOCATION_LIMIT: u64 = 100;
 const MEMBERSHIP_TIMEOUT_TICKS: u64 = 100;
 const EARLY_READS_AFTER_TICKS: u64 = 40;
 const RECOVERY_TIMEOUT_TICKS: u64 = 500;
-/// The growth state machine's clock runs faster than the store's, so that its timeouts expire within a run.
+/// The milliseconds per tick on the clock of the state machine that adds protection groups. That clock runs faster than
+/// the metadata store's, so that its timeouts expire within a run.
 const GROWTH_MS_PER_TICK: u64 = 100;
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ pub(super) struct Process {
     /// The newest epoch that had opened the volume when this process started, and that epoch's group count.
     previous_writer: (VolumeEpoch, usize),
     recovery_started_at: u64,
-    /// The running survey, with the volume counters that it started from.
+    /// The running query of the nodes for the volume's layout, with the volume counters that it started from.
     survey: Option<(SurveyCore, VolumeCounters)>,
     pub(super) recovery: Option<RecoveryCore>,
     members: Option<MembershipCore>,
@@ -253,8 +254,8 @@ impl World {
         Ok(())
     }
 
-    /// Runs the writer for one tick. Most records go to the last group, so that a deposed writer may remain unaware of
-    /// its successor.
+    /// Runs the writer for one tick. Most records go to the last protection group, so that a replaced writer may remain
+    /// unaware of its successor.
     fn write(&mut self, process: &mut Process) -> Result<(), String> {
         let Some(writer) = &mut process.writer else { return Ok(()) };
         for (lsn, pg) in process.unacknowledged.extract_if(..=writer.vdl(), |_, _| true) {
@@ -293,8 +294,8 @@ impl World {
         Ok(())
     }
 
-    /// Corrects the store if it is behind the writer's counters. Returns true unless the store has a newer writer's
-    /// epoch.
+    /// Corrects the metadata store if its counters are behind the writer's. Returns true unless the store has a newer
+    /// writer's epoch.
     fn restore_if_behind(&mut self, known: VolumeCounters, groups: &[Arc<Membership>]) -> bool {
         let stored = self.counters();
         if stored.volume_epoch <= known.volume_epoch && stored.is_behind(known) {

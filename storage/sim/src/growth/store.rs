@@ -1,5 +1,5 @@
-//! The volume layout's keys in the simulated metadata store. Requests of the growth state machine can be delayed or
-//! fail. All others take effect immediately.
+//! The volume layout's keys in the simulated metadata store. Requests from the state machine that adds protection
+//! groups can be delayed or fail. All others take effect immediately.
 
 use std::sync::Arc;
 

@@ -14,8 +14,8 @@ const INITIAL_HOSTS: usize = NODES as usize;
 const TIMEOUT_US: u64 = 15_000_000;
 
 impl World {
-    /// Randomly splits the six hosts into one zone plus one more host, and the remaining three. The first of the
-    /// remaining three has the full segments of the intact zone.
+    /// Randomly splits the six hosts into two sets: one zone plus one more host, and the remaining three. The first of
+    /// the remaining three is the host that has the full segments in the zone that keeps both its hosts.
     fn pick_zone_plus_one(&mut self) -> ([usize; 3], [usize; 3]) {
         let (zone, step) = (self.fault_rng.below(3), 1 + self.fault_rng.below(2));
         let (more, intact) = ((zone + step) % 3 + 3 * self.fault_rng.below(2), (zone + 2 * step) % 3);

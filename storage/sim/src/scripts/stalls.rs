@@ -37,8 +37,8 @@ impl World {
         self.network.drops_records_to = None;
     }
 
-    /// Commits records that one segment does not receive, and has a donor offer it pages. Returns the LSN of the last
-    /// record if the segment accepted the offer.
+    /// Commits records that one segment does not receive, and has `donor` offer it pages instead. Returns the LSN of
+    /// the last record if the segment accepted the offer.
     fn begin_transfer(&mut self, donor: Address, lagging: Address, source: FillSource) -> Option<Lsn> {
         let (at, epoch) = (self.computes.len() - 1, self.writer_epoch().expect("the volume is open"));
         // Change more pages than fit in one message.

@@ -8,9 +8,9 @@ use redoubt_protocol::NodeId;
 /// The number of chunks in a log that is so large that no run recycles any.
 pub(super) const LARGE_LOG_CHUNKS: u64 = 100;
 
-/// The LSN allocation limit when all nodes share one small log. That log contains six copies of all records that are
-/// not durable yet. A real volume limits this by letting a shard fetch only a little at a time, all six copies of a
-/// batch together, whereas the simulation sends to each segment separately.
+/// How many LSNs a writer may allocate ahead when all nodes share one small log. It is low because that log must hold
+/// six copies of every record that is not durable yet. A real volume needs no such limit: its shard fetches only a
+/// little at a time, with all six copies of a batch together. The simulation instead sends to each segment separately.
 const SHARED_LOG_ALLOCATION_LIMIT: u64 = 60;
 
 /// The cluster and workload parameters that a seed chooses, apart from its faults.
@@ -22,7 +22,7 @@ pub struct WorldConfig {
     pub groups: u32,
     /// The number of pages in each segment.
     pub segment_pages: u64,
-    /// How many LSNs may be allocated above the allocation base.
+    /// The LSN allocation limit: how far a writer's LSNs may run ahead of the durable ones.
     pub allocation_limit: u64,
     /// The number of chunks in each log.
     pub chunks: u64,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use redoubt_protocol::Copies;
 use redoubt_sim::{Coverage, Options, REQUIRED_EVENTS, Script, Trace, run};
 
-/// The subset of the longer ranges below that `make test` runs.
+/// Runs a few seeds of each kind of simulation. `make test` runs this instead of the long seed ranges.
 #[test]
 fn a_few_seeds_of_each_kind_pass() {
     for seed in 0..2 {
@@ -151,7 +151,7 @@ fn growth_and_surveys_survive_a_failing_store() {
     }
 }
 
-/// Set `STORE_SEEDS` to run more seeds.
+/// Runs the page store simulation. Set `STORE_SEEDS` to run more seeds.
 #[test]
 fn page_stores_lose_nothing() {
     let (mut total, mut failed) = (Coverage::default(), Vec::new());

@@ -14,7 +14,7 @@ fn first_failure(script: Script, seeds: impl IntoIterator<Item = u64>) -> Option
 /// Higher seeds that once found a bug, in which logs filled up with records that no recovery had confirmed.
 const REGRESSION_SEEDS: [u64; 5] = [62, 133, 200, 308, 355];
 
-/// The subset of the longer ranges below that `make test` runs.
+/// Runs one seed of each script. `make test` runs this instead of the long seed ranges.
 #[test]
 fn one_seed_of_each_script_passes() {
     for script in Script::ALL {

@@ -14,7 +14,8 @@ pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     /// The location of each entry's key and payload in `bytes`.
     pub(super) spans: Vec<Span>,
-    /// Whether keys are omitted. Then only the first entry has a span, which is needed to find the leaf again.
+    /// Whether the batch omits the entries' keys. If so, only the first entry's key is stored, because the scan needs
+    /// it to find the leaf again.
     pub(super) omits_keys: bool,
     /// The number of times the batch has been refilled.
     pub(super) generation: u64,
@@ -104,7 +105,7 @@ impl Batch {
         self.extend_spans(spans, item.key, item.payload);
     }
 
-    /// Assigns `key` and `payload` to those of the first `entries` entries that have no span yet.
+    /// Records `key` and `payload` for the entries that have no key yet, up to a total of `entries` entries.
     pub(super) fn extend_spans(&mut self, entries: usize, key: &[u8], payload: &[u8]) {
         if entries > self.spans.len() {
             let (start, key_end) = (self.bytes.len(), self.bytes.len() + key.len());

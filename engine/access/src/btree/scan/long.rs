@@ -1,5 +1,5 @@
-//! Scanning long keys. One batch holds all entries with the same head, which may span several leaves, sorted by their
-//! complete keys.
+//! Scans over long keys, which the tree orders only by their head (a fixed-length prefix). One batch holds all entries
+//! with the same head, which may span several leaves, sorted by their complete keys.
 
 use redoubt_error::PgResult;
 use redoubt_functions::memory;
@@ -11,7 +11,8 @@ use crate::heap::Direction;
 use crate::tuple::Tid;
 
 impl KeyRange {
-    /// Widens long bounds to whole heads. The original bounds are retained to filter the keys that have those heads.
+    /// Widens each bound that is a long key so that the range includes all keys with the same head (stored prefix). The
+    /// original bounds are retained to filter those keys.
     #[cold]
     pub(super) fn widened(self) -> Self {
         let high = match &self.high {
@@ -27,7 +28,8 @@ impl KeyRange {
         self.exact.as_deref().unwrap_or(self)
     }
 
-    /// Returns the exclusive upper bound. Without one, scans end before the auxiliary entries.
+    /// Returns the exclusive upper bound. If the range has none, returns the prefix of the entries that store the
+    /// digests and chunks of long keys, so that scans end before those.
     #[inline]
     pub(crate) fn end(&self) -> &[u8] {
         self.high.as_deref().unwrap_or(AUXILIARY)
@@ -35,8 +37,8 @@ impl KeyRange {
 }
 
 impl BTreeScan {
-    /// Fills the batch with the entries in the range that have this head and come after `position` (a complete key and
-    /// a TID) in scan order.
+    /// Fills the batch with the long keys in the range that start with `head` and come after `position` (a complete key
+    /// and a TID) in scan order.
     #[cold]
     pub(super) fn load_long(
         &mut self,

@@ -16,7 +16,7 @@ use std::ops::Bound;
 pub struct ColumnFilter {
     /// The allowed ranges for the part of the key that starts at this column. They are sorted and disjoint.
     pub ranges: Vec<KeyRange>,
-    /// How to find the next column.
+    /// How to find where this column ends in a key, and thus where the next column starts.
     pub end: ColumnEnd,
 }
 
@@ -24,8 +24,8 @@ pub struct ColumnFilter {
 pub enum ColumnEnd {
     /// Each range is a single value, so the column is as long as that value.
     FromValue,
-    /// Use the key layout of the column's type, and whether the column is descending. Without a layout, later columns
-    /// are not checked.
+    /// The column's length follows from the key layout of its type and whether it is descending. If there is no layout,
+    /// later columns are not checked.
     FromType(Option<Layout>, bool),
 }
 

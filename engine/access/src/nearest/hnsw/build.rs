@@ -15,8 +15,8 @@ use redoubt_functions::extension::VectorClass;
 use redoubt_functions::interrupts;
 use std::collections::BTreeMap;
 
-/// A batch is at most the graph's size divided by this, because the nodes in a batch do not find each other as
-/// neighbours.
+/// The minimum ratio of the graph's size to the size of a batch of new nodes. Batches must be small because the nodes
+/// in one batch cannot find each other as neighbours.
 const BATCH_SIZE_DIVISOR: usize = 50;
 /// The maximum number of nodes in a batch.
 const MAX_BATCH_NODES: usize = 1024;

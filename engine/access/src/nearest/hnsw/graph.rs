@@ -34,7 +34,8 @@ pub(super) trait Graph {
         false
     }
 
-    /// Prefetches the vectors of some nodes, which are needed next, and the links of others, which are needed soon.
+    /// Prefetches the vectors of the nodes in `_vectors`, which the search needs next, and the neighbour lists of the
+    /// nodes in `_links`, which it needs soon.
     fn read_ahead(&self, _vectors: impl Iterator<Item = u64>, _links: impl Iterator<Item = u64>, _level: u8) {
     }
 
@@ -99,9 +100,11 @@ pub(super) trait Graph {
         Ok(best.into_vec())
     }
 
-    /// Selects the nearest candidates that lie in different directions: none is nearer to an already selected one than
-    /// to the node being linked. The list is then filled to three quarters with the nearest other candidates. That
-    /// improves recall, and leaves capacity for back links.
+    /// Selects a node's neighbours from `candidates`, nearest first. To spread the links in different directions, it
+    /// skips a candidate that is nearer to an already selected neighbour than to the node.
+    ///
+    /// The list is then filled to three quarters of its capacity with the nearest skipped candidates. That improves
+    /// recall, and leaves space for links added by later nodes.
     fn select_neighbours(
         &mut self,
         mut candidates: Vec<Candidate>,

@@ -17,7 +17,8 @@ const MIN_UNUSED_DIVISOR: usize = 20;
 const BYTES_PER_REMOVED_NODE: usize = 128;
 
 impl VectorIndex {
-    /// Removes the graph nodes whose rows vacuum has removed, and returns how many. Only that vacuum may call this.
+    /// Removes the HNSW nodes that have no rows left, and returns how many. It may be called only by the vacuum that
+    /// has just removed the rows.
     ///
     /// # Errors
     /// Same as [`VectorIndex::insert`], or an interrupt.
@@ -43,7 +44,7 @@ impl VectorIndex {
         Ok(removed)
     }
 
-    /// Returns up to `most` nodes without rows, or none if there are too few to be worth removing.
+    /// Returns up to `max_nodes` nodes without rows, or none if there are too few to be worth removing.
     fn unused_nodes(&self, most: usize) -> PgResult<RemovalSet> {
         let (mut scan, mut unused, mut last) = (self.scan(&[VECTOR]), RemovalSet::default(), None);
         let mut nodes = 0;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// The first OID to import. Rows with lower OIDs exist in every database.
 const FIRST_IMPORTED_OID: Oid = 12000;
 
-/// The catalogs to import, each with the key that selects the rows not present in every database.
+/// The catalogs to import, each with the OID column used to skip the built-in rows that every database has.
 const IMPORTED_CATALOGS: &[(&str, &str)] = &[
     ("pg_namespace", "oid"),
     ("pg_class", "oid"),
@@ -145,7 +145,7 @@ fn parse(text: &str, oid: Oid) -> Datum {
     }
 }
 
-/// The elements of an array's text.
+/// Splits an array's text form into its elements.
 fn array_elements(text: &str) -> Vec<String> {
     let inner = text.trim_start_matches(|c| c != '{').trim_start_matches('{').trim_end_matches('}');
     if inner.is_empty() {

@@ -36,8 +36,8 @@ pub fn statements(text: &str) -> Vec<String> {
     found
 }
 
-/// Strips leading comments and whitespace. They would shift positions just as on the server, but make reports hard to
-/// read.
+/// Strips leading comments and whitespace from a statement, to keep reports readable. The comparison is unaffected,
+/// because the server and the analyzer get the same text.
 fn strip_leading(text: &str) -> &str {
     let mut text = text.trim();
     while let Some(comment) = text.strip_prefix("--") {

@@ -26,7 +26,7 @@ pub(super) fn new_key_table(keys: SchemaRef) -> Result<Box<dyn GroupValues>> {
 struct NoKeys;
 
 impl GroupValues for NoKeys {
-    /// `groups` already has one entry per row.
+    /// Assigns every row to group 0. `groups` already has one entry per row.
     fn intern(&mut self, _: &[ArrayRef], groups: &mut Vec<usize>) -> Result<()> {
         groups.fill(0);
         Ok(())

@@ -48,8 +48,8 @@ struct AggregationPass {
     row_spec: BucketSpec,
     /// The number of times the input has been partitioned.
     level: u64,
-    /// The key hash of each group, recorded while new groups are accepted. A later group with one of these hashes also
-    /// stays in memory.
+    /// The key hash of each group in the table, recorded while there is memory for new groups. After that, a row is
+    /// aggregated in memory if its key has one of these hashes, even if it starts a new group.
     hashes: Vec<u64>,
     memory: MemoryReservation,
 }
@@ -127,7 +127,7 @@ impl AggregationPass {
         Ok(self.operator.try_reserve_table(&self.memory, self.bytes()))
     }
 
-    /// Returns the table's size, including the set of hashes that spilling would need.
+    /// Returns the hash table's size, including the set of group hashes that would have to be built if it spilled.
     fn bytes(&self) -> usize {
         self.table.bytes() + 3 * size_of_val(&*self.hashes)
     }

@@ -22,14 +22,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
 /// Marks the end of a hash chain.
 const CHAIN_END: u32 = u32::MAX;
-/// A search yields after this many rounds.
+/// The number of batches of candidate pairs that a search for matches tests before it yields to other tasks.
 const ROUNDS_PER_YIELD: usize = 16;
 
 pub(super) fn is_semi_or_anti(kind: JoinType) -> bool {
     matches!(kind, JoinType::LeftSemi | JoinType::LeftAnti | JoinType::RightSemi | JoinType::RightAnti)
 }
 
-/// Hash chains: rows with the same tag, linked in row order.
+/// The chains of a hash table: rows with the same key hash, linked in row order.
 struct HashChains {
     first: HashMap<u64, u32>,
     next: Vec<AtomicU32>,
@@ -57,13 +57,13 @@ struct KeyedRows {
 }
 
 impl KeyedRows {
-    /// Whether the key is a single integer, so that equal tags imply equal keys.
+    /// Whether the join key is a single integer. The key then serves as its own hash, so equal hashes imply equal keys.
     fn is_exact(&self) -> bool {
         matches!(&self.keys[..], [key] if key.data_type().is_signed_integer())
     }
 
-    /// Returns the rows that can match, each with its tag: the key itself if it is a single integer, otherwise the hash
-    /// of the keys.
+    /// Returns the rows that can match (those without a NULL key), each with the hash of its keys. A single integer key
+    /// is its own hash.
     fn tags(&self) -> Result<impl DoubleEndedIterator<Item = (u32, u64)> + use<>> {
         let mut tags = vec![0; self.rows.num_rows()];
         if self.is_exact() {
@@ -230,7 +230,8 @@ impl SemiAntiJoin {
         Ok(matched)
     }
 
-    /// Takes parallel arrays of build rows, probe rows and labels, and returns the labels of the pairs that match.
+    /// Takes three parallel arrays that describe candidate pairs: the build row, the probe row, and an ID chosen by the
+    /// caller. Returns the IDs of the pairs that match.
     fn matching_labels(&self, probe: &KeyedRows, mut pairs: [UInt32Array; 3]) -> Result<UInt32Array> {
         let those = |rows: &UInt32Array, wanted: &BooleanArray| -> Result<UInt32Array> {
             Ok(filter(rows, wanted)?.as_primitive().clone())

@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Each partition gets at least this much memory, even if the pool is exhausted.
+/// The minimum memory that each partition of a spilled join gets, even if the pool is exhausted.
 const MIN_RESERVATION_BYTES: usize = 256 << 10;
 /// The maximum number of buckets that a bucket is repartitioned into.
 const MAX_BUCKETS: usize = 32;
@@ -112,8 +112,9 @@ impl BucketJoinWorker {
         Ok(())
     }
 
-    /// Joins a pair that cannot be repartitioned. The side whose unmatched rows matter is read in chunks, so that each
-    /// of its rows is compared with the whole other side.
+    /// Joins a pair of buckets that cannot be repartitioned. One side is read in chunks, and the other is scanned once
+    /// per chunk. For an outer, semi or anti join, the chunked side is the one whose rows are preserved, so that each
+    /// of its rows is compared with the whole other side at once.
     fn join_skewed_pair(&self, sides: [Bucket; 2], smaller: usize) -> Result<BatchStream> {
         let join = &self.operator.node;
         let side = match as_join(join).join_type() {

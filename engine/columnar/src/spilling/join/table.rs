@@ -15,7 +15,8 @@ use datafusion_physical_expr::PhysicalExprRef;
 use datafusion_physical_plan::joins::HashJoinExec;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-/// DataFusion uses an array indexed by key if the key range is less than this many times the row count.
+/// The ratio of key range to row count below which DataFusion's hash join uses an array indexed by key instead of a
+/// hash table.
 const MAX_SPAN_PER_ROW: u64 = 6;
 
 /// Returns the key expressions of the build side (`side` 0) or the probe side (`side` 1).

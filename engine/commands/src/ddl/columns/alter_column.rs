@@ -211,7 +211,7 @@ pub(crate) fn set_column_default(
     }
 }
 
-/// Implements SET NOT NULL for the case in which it is only a column flag, not a constraint.
+/// Implements SET NOT NULL in the versions where NOT NULL is only a column flag, not a named constraint.
 pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     let attnum = column_number(&relation, name)?;
@@ -223,8 +223,8 @@ pub(crate) fn set_column_not_null(tx: Transaction<'_>, table: Oid, name: &Ident)
     Ddl::new(scope.store(), &scope.path).change_column(table, attnum, |row| row.attnotnull = true)
 }
 
-/// Implements DROP NOT NULL. Dropping a constraint also drops the children's copies; clearing a plain flag affects only
-/// this table.
+/// Implements DROP NOT NULL. If NOT NULL is a named constraint, the children's copies are dropped too. If it is only a
+/// column flag, only this table is affected.
 pub(crate) fn drop_not_null(tx: Transaction<'_>, table: Oid, name: &Ident, only: bool) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     if only {

@@ -212,7 +212,7 @@ pub(crate) fn check_child_column_generation(
     Err(wrong(format!("child column \"{name}\" specifies generation expression")).hint(hint))
 }
 
-/// Checks that a column of an existing table can inherit from `parent`, as far as generation is concerned.
+/// Checks that a column of an existing table is compatible with the `parent` column in whether and how it is generated.
 pub(crate) fn check_existing_column_generation(parent: &PgAttribute, own: &PgAttribute) -> PgResult<()> {
     let must = match (parent.attgenerated != '\0', own.attgenerated != '\0') {
         (true, false) => "must",

@@ -27,7 +27,7 @@ pub(crate) struct CollectedConstraints {
     pub defaults: Vec<(usize, Expr)>,
     /// The position and integer type of each serial column.
     pub serials: Vec<(usize, Oid)>,
-    /// Identity columns.
+    /// The identity columns with their sequence options.
     pub identities: Vec<IdentitySpec>,
     /// CHECK constraints.
     pub checks: Vec<CheckSpec>,

@@ -31,7 +31,8 @@ pub(crate) struct ObjectsToRecreate {
     indexes: Vec<CreateIndex>,
     /// The original indexes with their comments, for restoring comments and flags on the new ones.
     old_indexes: Vec<(Arc<Index>, Option<Arc<str>>)>,
-    /// Domain CHECK constraints. They are not dropped; their SQL is reanalyzed for the new type.
+    /// The CHECK constraints of domains that depend on the column. They are not dropped. Their SQL is analyzed again
+    /// for the new type.
     domain_checks: Vec<(Oid, TableShape, Arc<str>)>,
     addresses: Vec<ObjectAddress>,
 }

@@ -98,7 +98,7 @@ fn is_noop_coercion(scope: &StatementScope<'_>, call: &Call) -> PgResult<bool> {
 /// Returns the smallest field and the number of fractional second digits that an interval's type modifier allows. A
 /// greater result means a finer resolution.
 fn interval_resolution(typmod: i32) -> (Option<usize>, i32) {
-    /// The bit numbers of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the modifier's high 16 bits.
+    /// The bit numbers of YEAR, MONTH, DAY, HOUR, MINUTE and SECOND in the high 16 bits of an interval's type modifier.
     const FIELD_BITS: [u32; 6] = [2, 1, 3, 10, 11, 12];
     (FIELD_BITS.iter().rposition(|bit| typmod & (1 << (16 + bit)) != 0), (typmod & 0xffff).min(MAX_PRECISION))
 }

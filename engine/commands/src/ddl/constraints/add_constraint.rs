@@ -14,8 +14,8 @@ use redoubt_sql::tree::TableConstraint;
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Adds a constraint to a table that the transaction has locked, and checks the existing rows. A key added to `only` a
-/// partitioned table is incomplete until the partitions' indexes are attached, as dumps do.
+/// Adds a constraint to a table that the transaction has locked, and checks the existing rows. With `only`, a key on a
+/// partitioned table stays incomplete until the partitions' indexes are attached. Dumps create keys in this way.
 pub(crate) fn add_constraint(
     tx: Transaction<'_>,
     table: Oid,

@@ -25,7 +25,7 @@ pub(crate) struct CheckSpec {
     pub attributes: ConstraintAttributes,
     /// The constraint's position in the statement's text.
     pub pos: usize,
-    /// The number of parents it is inherited from; 0 for a locally defined constraint.
+    /// The number of parents that the constraint is inherited from, or 0 if it is defined locally.
     pub inherited_count: i32,
 }
 

@@ -211,7 +211,8 @@ pub(crate) fn key_query(scope: &StatementScope<'_>, row: &PgConstraint, present:
     Ok(format!("{select} LEFT OUTER JOIN {other} ON ({pairs}) WHERE pk.{first} IS {test} AND ({is_set})"))
 }
 
-/// Builds the error for an operation on a partitioned table's foreign key that PostgreSQL does not support either.
+/// Builds the error for an unsupported operation on a partitioned table's foreign key. PostgreSQL rejects the same
+/// operations.
 pub(crate) fn partitioned_foreign_key_error(table: &Relation, what: &str, referenced: &str) -> PgError {
     let message = format!(
         "cannot {what} on partitioned table \"{}\" referencing relation \"{referenced}\"",

@@ -263,8 +263,8 @@ pub(crate) fn set_not_null(tx: Transaction<'_>, table: Oid, column: &Ident, only
     )
 }
 
-/// Sets NOT NULL on a table and its descendants. Unlike [`add_recursively`], it validates a constraint that already
-/// exists.
+/// Sets NOT NULL on a table and its descendants. Unlike [`add_not_null_recursively`], it validates a constraint that
+/// already exists.
 fn set_recursively(
     tx: Transaction<'_>,
     table: Oid,
@@ -355,7 +355,8 @@ pub(crate) fn check_supports_primary_key(table: &Relation, column: &str) -> PgRe
     Err(PgError::new(code::OBJECT_NOT_IN_PREREQUISITE_STATE, message).detail(detail).hint(hint))
 }
 
-/// Checks that the children's columns are already NOT NULL, as a primary key on ONLY the parent requires.
+/// Checks that the key columns are already NOT NULL in a table's children. This is required when a primary key is added
+/// to the parent with ONLY.
 pub(crate) fn check_children_support_primary_key(
     tx: Transaction<'_>,
     table: Oid,

@@ -61,7 +61,7 @@ fn set_once<T>(slot: &mut Option<T>, value: T, option: &DefElem) -> PgResult<()>
     }
 }
 
-/// Returns an option's value as a type name, which is how the grammar parses any name here.
+/// Returns an option's value as a type name. The grammar parses every name in these options as a type name.
 fn type_name(option: &DefElem) -> PgResult<TypeName> {
     let syntax = |message: String| PgError::new(code::SYNTAX_ERROR, message);
     match &option.value {
@@ -188,7 +188,7 @@ fn difference_function(scope: &StatementScope<'_>, name: &ObjectName, subtype: O
     Ok(row.oid)
 }
 
-/// Rejects a collation that the range's comparisons would not follow.
+/// Rejects a collation for a range type if the comparisons of its bounds would not use that collation.
 fn check_collation(scope: &StatementScope<'_>, range: &PgRange) -> PgResult<()> {
     let catalog = scope.catalog();
     let family = catalog.opclass_by_oid(range.rngsubopc)?.map_or(0, |class| class.opcfamily);

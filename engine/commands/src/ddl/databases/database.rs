@@ -253,7 +253,8 @@ pub fn rename_database(
     Ddl::new(scope.store(), &scope.path).rename_database(row.oid, new_name.as_str())
 }
 
-/// Implements `ALTER DATABASE ... SET TABLESPACE`. No pages move, but no session may create a relation concurrently.
+/// Implements `ALTER DATABASE ... SET TABLESPACE`. No pages are moved, but other sessions must not create relations at
+/// the same time.
 pub fn move_database(
     tx: Transaction<'_>,
     others: &dyn OtherSessions,

@@ -26,7 +26,7 @@ pub(crate) struct NewDatabaseOptions {
     pub owner: Option<String>,
     pub template: Option<String>,
     pub tablespace: Option<String>,
-    /// `LC_COLLATE` and `LC_CTYPE`.
+    /// The `LC_COLLATE` option.
     collate: Option<String>,
     ctype: Option<String>,
     /// The `datlocprovider` code.
@@ -134,8 +134,9 @@ impl NewDatabaseOptions {
         Ok(read)
     }
 
-    /// Returns a copy of the template's row with the new database's locale. A different locale could invalidate the
-    /// order of the template's indexes, so it is allowed only if the template `is_empty`.
+    /// Returns a copy of the template's `pg_database` row with the new database's locale. A different locale could
+    /// invalidate the order of the template's indexes, so it is allowed only if `is_empty` says that the template is
+    /// empty.
     pub(crate) fn locale(
         &self,
         scope: &StatementScope<'_>,

@@ -17,8 +17,9 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use std::sync::Arc;
 
-/// The setting that marks a role which `redoubt import` created and may recreate with all the privileges of the
-/// same-named role on the source. For that reason only a superuser may set it.
+/// The name of the setting that marks a role as created by `redoubt import`. The import may recreate such a role with
+/// all the privileges that the role of the same name has on the source server. For that reason only a superuser may set
+/// it.
 pub const UNFINISHED_IMPORT: &str = "redoubt_import.unfinished";
 
 /// Implements `ALTER DATABASE ... SET` and `RESET`.

@@ -138,8 +138,8 @@ pub(crate) fn assign_tablespace(
     Ddl::new(scope.store(), &scope.path).set_tablespace(relation.oid, stored)
 }
 
-/// Like [`assign_tablespace`], for a new table. May reject naming the default tablespace for a partitioned table,
-/// because the catalogs cannot distinguish that from naming none.
+/// Assigns a new table to a tablespace, like [`assign_tablespace`]. Naming the default tablespace may be rejected for a
+/// partitioned table, because the catalogs cannot distinguish that from naming none.
 pub(crate) fn assign_table_tablespace(
     tx: Transaction<'_>,
     table: Oid,
@@ -220,7 +220,8 @@ pub(crate) fn check_may_use_tablespace(tx: Transaction<'_>, name: &Ident) -> PgR
     }
 }
 
-/// Resolves and validates the tablespace named for a database that has the relations of `source`.
+/// Resolves and validates the tablespace that a statement names for a database. `source` is the database whose
+/// relations it will contain.
 pub(crate) fn resolve_database_tablespace(
     scope: &StatementScope<'_>,
     name: &Ident,

@@ -225,8 +225,8 @@ impl Installation<'_> {
     }
 }
 
-/// Protects a schema that a superuser's script will look up by name. Updating its catalog row prevents its owner from
-/// replacing it concurrently.
+/// Prevents a schema from being replaced while a superuser's script looks it up by name. It updates the schema's
+/// catalog row, which blocks concurrent changes by its owner.
 fn protect_schema(ddl: Ddl<'_>, schema: Oid) -> PgResult<()> {
     ddl.change::<PgNamespace>(NAMESPACE_OID, schema, |_| ())?;
     // In a search path, `$user` refers to a different schema.

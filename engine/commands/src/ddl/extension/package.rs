@@ -20,12 +20,13 @@ pub struct Package {
     /// The available versions and update scripts.
     pub versions: Versions,
     pub(super) source: Source,
-    /// Maps each version name to the built version that implements it; see [`Package::built_version`].
+    /// Maps each accepted version name to the version that implements it. See
+    /// [`ExtensionPackage::implementing_version`].
     version_aliases: Vec<(String, String)>,
 }
 
 pub(super) enum Source {
-    /// A built-in extension defined by declarations.
+    /// A built-in extension whose objects are declared in Rust code.
     Declared(&'static Extension),
     /// A built-in extension defined by an SQL script.
     Script(&'static ScriptedExtension),

@@ -31,8 +31,8 @@ impl BuildEntry {
         Self::from_bytes(bytes, key.len(), tid, (live, has_null))
     }
 
-    /// Adds this entry to a sort. With `as_stored`, a long key is split into the entries that a B-tree stores for it,
-    /// and only its digest entry is checked for duplicates.
+    /// Adds this entry to a sort. With `as_stored`, a long key is split into the several entries that a B-tree stores
+    /// for it. Only the one with the key's digest is then checked for duplicates.
     pub(crate) fn sort_into(self, sort: &mut ExternalSort<BuildEntry>, as_stored: bool) -> PgResult<()> {
         let Some(long) = LongKey::new(self.key()).filter(|_| as_stored) else {
             return sort.push(self, &mut BuildEntry::order);

@@ -62,7 +62,7 @@ pub(crate) fn build_index(tx: Transaction<'_>, table: Oid, index: Oid) -> PgResu
     fill_index(tx, table, index, FillMode::Whole)
 }
 
-/// Like [`build_index`], for an index that may already have some of its entries.
+/// Adds the entries that `fill` selects to an index, which may already have some. See [`build_index`].
 pub(crate) fn fill_index(tx: Transaction<'_>, table: Oid, index: Oid, fill: FillMode) -> PgResult<()> {
     tx.as_owner_of(table, || redoubt_buffer::blocking(|| make_entries(tx, table, index, fill)))
 }
@@ -241,7 +241,8 @@ pub(crate) fn count_entry(tx: Transaction<'_>, entries: &mut u64) -> PgResult<()
     }
 }
 
-/// Builds the `23505` error for a row with a duplicate key. If that fails, returns the error that occurred instead.
+/// Builds the `23505` error for a row with a duplicate key. If building the message fails, that failure is returned
+/// instead.
 fn duplicate_key_error(
     ctx: &ExecContext<'_>,
     scope: &StatementScope<'_>,
@@ -365,12 +366,12 @@ fn collect_keys(
 /// Which entries an index build has to add.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FillMode {
-    /// All entries. The index is empty and there are no concurrent writers.
+    /// The build adds all entries. The index is empty and there are no concurrent writers.
     Whole,
-    /// The missing entries for rows visible to a new snapshot. Writers have been inserting entries since the index
-    /// became ready.
+    /// The build adds the missing entries for rows that are visible to a new snapshot. Writers have been inserting
+    /// entries since the index became ready.
     Missing,
-    /// Like `Missing`, but also for rows visible only to older snapshots.
+    /// The build adds the missing entries for rows that are visible to any snapshot, including older ones.
     MissingForAll,
 }
 

@@ -15,7 +15,7 @@ pub(crate) enum IndexBuildCommand {
     ReindexConcurrently,
 }
 
-/// The phase codes of `pg_stat_progress_create_index`.
+/// The `pg_stat_progress_create_index` phase code for waiting for writers.
 pub(crate) const WAITING_FOR_WRITERS: u32 = 1;
 pub(super) const BUILDING: u32 = 2;
 pub(crate) const WAITING_TO_MARK_DEAD: u32 = 8;

@@ -13,8 +13,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::{LockMode, LockTag, LockWait};
 
-/// Summarizes from the table all provisional ranges, or only the one containing `block`. Returns the number of ranges
-/// summarized.
+/// Recomputes BRIN summaries from the table's rows, for all block ranges whose summary is marked provisional, or only
+/// for the range containing `block`. Returns the number of ranges summarized.
 ///
 /// # Errors
 /// Fails if locking, reading or evaluating the index's expressions fails.

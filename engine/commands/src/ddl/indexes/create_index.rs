@@ -42,7 +42,8 @@ pub(crate) fn make_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<
     define_index(tx, table, create)
 }
 
-/// Like [`make_index`], for REINDEX CONCURRENTLY, which does its own privilege checks.
+/// Creates the replacement index for REINDEX CONCURRENTLY. Unlike [`create_index_in_transaction`], it leaves the
+/// privilege checks to the caller.
 pub(crate) fn make_replacement_index(tx: Transaction<'_>, create: &CreateIndex) -> PgResult<Option<Oid>> {
     define_index(tx, lock_existing(tx, &create.relation.name, LockMode::ShareUpdateExclusive)?, create)
 }

@@ -23,7 +23,8 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 pub(crate) enum Operation<'a> {
     Create,
-    /// Build the index, swap its storage with the given index, and drop it.
+    /// Rebuilds the given index: builds a new one, swaps the storage of the two, and drops the new one, which then has
+    /// the old storage.
     Replace(&'a Index),
     Drop,
 }
@@ -44,12 +45,12 @@ enum IndexState {
 #[derive(Clone, Copy)]
 enum Step<'a> {
     Raise(IndexState),
-    /// Lowers the state, unless a failed command has already left it lower.
+    /// Lowers the index's state to this one, unless a failed command has already left it lower.
     Lower(IndexState),
     /// Commits, then waits for the transactions that are writing to the table.
     WaitForWriters,
-    /// Commits, then waits for all transactions that use the table, including those on readers. The value is the phase
-    /// shown in `pg_stat_progress_create_index`.
+    /// Commits, then waits for all transactions that use the table, including those on reader instances. The value is
+    /// the phase shown in `pg_stat_progress_create_index`.
     WaitForUsers(u32),
     Fill(FillMode),
     ExchangeWith(&'a Index),
@@ -174,7 +175,8 @@ impl SessionTableLock {
         Err(error)
     }
 
-    /// Drops the index. Its users on this instance have already been waited for; on readers, the table lock does that.
+    /// Drops the index. The transactions on this instance that used it have already ended. Those on reader instances
+    /// are waited for through the table lock.
     fn remove(&self, tx: Transaction<'_>, index: Oid) -> PgResult<()> {
         tx.txn().lock(self.tag, LockMode::ShareUpdateExclusive, LockWait::Block)?;
         tx.lock_relation(&StatementScope::current(tx)?, index, LockMode::AccessExclusive)?;
@@ -212,8 +214,8 @@ pub(crate) fn update_index_row(
     Ddl::new(scope.store(), &scope.path).change_index(index, change)
 }
 
-/// Swaps the storage of two indexes, and the flags that describe it. Writers maintain both, so it does not matter which
-/// index they associate with which storage.
+/// Swaps the storage of two indexes, and the flags that describe it. This is safe with concurrent writers, because they
+/// maintain both indexes, whichever storage they associate with each.
 fn swap_storage(tx: Transaction<'_>, old: &Index, new: Oid) -> PgResult<()> {
     // Lock the indexes too, because ALTER INDEX locks only the index and not its table.
     for index in [old.oid, new] {

@@ -266,8 +266,8 @@ fn create_class(scope: &StatementScope<'_>, create: &CreateOperatorClass) -> PgR
     Ok(())
 }
 
-/// Whether a hash operator class uses a different equality operator from the one that groups its type. Such a class is
-/// used only by indexes and partition keys, which do call its functions.
+/// Whether a hash operator class has a different equality operator from the one that GROUP BY uses for its type. Such a
+/// class is used only by indexes and partition keys, which call its functions.
 fn is_for_keys_only(scope: &StatementScope<'_>, class: &PgOpclass) -> PgResult<bool> {
     let (catalog, input) = (scope.catalog(), class.opcintype);
     let (own, grouping) =

@@ -68,8 +68,8 @@ pub fn reindex(
     }
 }
 
-/// Locks a table in the strongest mode needed from the start, because two sessions upgrading their locks would
-/// deadlock.
+/// Locks a table for REINDEX. It takes the strongest mode needed right away, because two sessions that upgrade their
+/// locks would deadlock.
 fn lock_for_reindex(tx: Transaction<'_>, name: &ObjectName) -> PgResult<std::sync::Arc<Relation>> {
     let scope = StatementScope::current(tx)?;
     let seen = scope.relation_named(name)?;

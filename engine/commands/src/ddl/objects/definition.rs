@@ -8,7 +8,7 @@ use redoubt_sql::tree::{DefElem, DefValue, Ident, ObjectName, OpName, TypeName};
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// The attributes of a definition, by canonical name.
+/// The `name = value` attributes that define a type, an aggregate or an operator, by canonical name.
 pub(crate) struct Definition<'a>(Vec<(&'static str, &'a DefElem)>);
 
 impl<'a> Definition<'a> {

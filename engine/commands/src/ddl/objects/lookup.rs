@@ -36,7 +36,7 @@ pub(crate) fn lock_by_name(
     }
 }
 
-/// Like [`lock_by_name`], but fails if the relation does not exist.
+/// Finds a relation by name and locks it. Fails if it does not exist.
 pub(crate) fn lock_existing(
     tx: Transaction<'_>,
     name: &ObjectName,
@@ -46,8 +46,8 @@ pub(crate) fn lock_existing(
     found.ok_or_else(|| PgError::internal("a relation that must exist was not found"))
 }
 
-/// Locks an object other than a relation, and returns whether the lock was newly acquired. Existing scopes are not
-/// refreshed by such a lock, so the caller must take a new one.
+/// Locks an object other than a relation, and returns whether the lock was newly acquired. Such a lock does not refresh
+/// the catalog view of an existing `StatementScope`, so the caller must create a new one.
 pub(crate) fn lock_object(tx: Transaction<'_>, address: ObjectAddress, mode: LockMode) -> PgResult<bool> {
     let is_shared = redoubt_catalog::system_catalog(address.class).is_some_and(|catalog| catalog.shared);
     let database = if is_shared { 0 } else { tx.session_info.database };
@@ -61,8 +61,8 @@ pub(crate) fn check_owner(scope: &StatementScope<'_>, relation: &Relation) -> Pg
     check_not_system(relation)
 }
 
-/// Checks ownership of a child table that ALTER TABLE reaches through its parent, unless
-/// `Leniency::AlterOthersChildren` applies.
+/// Checks that the current role owns a child table that ALTER TABLE reaches through its parent. The check is skipped if
+/// `Leniency::AlterOthersChildren` allows it.
 pub(crate) fn check_child_owner(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if !tx.rejects(Leniency::AlterOthersChildren) {
         return Ok(());

@@ -20,7 +20,8 @@ use redoubt_sql::tree::{Ident, ObjectName, ObjectRef, ObjectStatement, ObjectTyp
 use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 
-/// Executes a DDL statement for a rule or for one of this module's object types.
+/// Executes a DDL statement for a rule, an event trigger, a publication, a foreign data wrapper or one of the other
+/// object types that share this module's code.
 pub fn execute_object_statement(tx: Transaction<'_>, statement: &ObjectStatement) -> PgResult<()> {
     use ObjectStatement as S;
     tx.ensure_transaction()?;
@@ -129,8 +130,8 @@ pub(crate) fn find_row_by_name<R: redoubt_catalog::rows::CatalogRow>(
         .row_by_oid(resolve_object_by_name(scope, R::CATALOG.oid, &unqualified_ref(name).name)?.object)
 }
 
-/// Whether the name is available for a new object. If it is taken, this fails or, with `has_existence_clause`, sends a
-/// notice and returns false.
+/// Whether the name is available for a new object. If it is taken, this fails or, with `may_skip`, sends a notice and
+/// returns false.
 pub(crate) fn check_name_available(
     scope: &StatementScope<'_>,
     class: Oid,
@@ -148,8 +149,8 @@ pub(crate) fn check_name_available(
     skip_with_notice(scope.tx, may_skip, Err(error)).map(|()| false)
 }
 
-/// Implements IF EXISTS and IF NOT EXISTS: with `has_existence_clause`, turns an undefined-object or duplicate-object
-/// error into a notice.
+/// Implements IF EXISTS and IF NOT EXISTS: with `may_skip`, turns an undefined-object or duplicate-object error into a
+/// notice.
 pub(crate) fn skip_with_notice(tx: Transaction<'_>, may_skip: bool, result: PgResult<()>) -> PgResult<()> {
     match result {
         Err(error)
@@ -178,12 +179,14 @@ pub(crate) fn check_superuser(tx: Transaction<'_>, verb: &str, what: &str, name:
         .hint(format!("Must be superuser to {verb} {what}.")))
 }
 
-/// Like [`check_superuser`], but also allows `rds_superuser`.
+/// Checks that the current role is a superuser or has the privileges of `rds_superuser`. `what` is the object type with
+/// its article.
 pub(crate) fn check_administrator(tx: Transaction<'_>, verb: &str, what: &str, name: &Ident) -> PgResult<()> {
     if tx.is_administrator()? { Ok(()) } else { check_superuser(tx, verb, what, name) }
 }
 
-/// Like [`crate::ddl::roles::owner::owner_of`], for rules and this module's object types.
+/// Returns the owner, schema and description of a rule, an event trigger, a publication or one of the other object
+/// types that share this module's code.
 pub(crate) fn owner_of(
     scope: &StatementScope<'_>,
     address: ObjectAddress,

@@ -174,9 +174,9 @@ pub(crate) fn set_default_partition(ddl: &Ddl<'_>, parent: Oid, table: Oid) -> P
     ddl.change::<PgPartitionedTable>(index_oids::PARTITIONED_PARTRELID, parent, |row| row.partdefid = table)
 }
 
-/// Fails if the default partition has a row that now belongs in another partition. With `names_leaf` the message names
-/// the leaf containing the row, as PostgreSQL does for ATTACH; otherwise it names the default partition, as for CREATE
-/// TABLE.
+/// Fails if the default partition has a row that now belongs in another partition. With `names_leaf`, the message names
+/// the leaf partition that contains the row, as PostgreSQL does for ATTACH. Otherwise it names the default partition,
+/// as for CREATE TABLE.
 ///
 /// # Errors
 /// `23514` if there is such a row.

@@ -19,8 +19,8 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{Behavior, Leniency};
 
-/// Adds a partition's child constraints for the foreign keys from and to its parent. If `check` is set, its rows are
-/// verified.
+/// Gives a partition a child constraint for each foreign key of its parent, and for each that references its parent. If
+/// `check` is set, the partition's rows are verified.
 pub(crate) fn inherit_foreign_keys(
     tx: Transaction<'_>,
     partition: Oid,

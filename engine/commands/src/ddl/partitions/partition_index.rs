@@ -31,8 +31,8 @@ pub(crate) fn inherit_indexes(tx: Transaction<'_>, partition: Oid, parent: &Rela
     indexes.iter().try_for_each(|index| inherit_index(tx, partition, index, false))
 }
 
-/// Builds a newly created index. On a partitioned table, creates a child index on each partition; without
-/// `change_identity_in_tree`, the index instead stays invalid until those are attached.
+/// Builds a newly created index. On a partitioned table, it creates a child index on each partition. Without
+/// `with_partitions` it does not, and the index stays invalid until child indexes are attached.
 pub(crate) fn fill_new_index(
     tx: Transaction<'_>,
     table: &Relation,
@@ -67,8 +67,8 @@ pub(crate) fn fill_new_index(
     Ok(())
 }
 
-/// Creates or attaches a partition's child index for one index of its parent. If the parent's index `is_new`, an
-/// invalid index may be attached too.
+/// Creates or attaches a partition's child index for one index of its parent. If `is_new` says that the parent's index
+/// is being created, an existing invalid index may be attached as well.
 pub(crate) fn inherit_index(
     tx: Transaction<'_>,
     partition: Oid,

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// The maximum number of columns in a partition key (PostgreSQL's `PARTITION_MAX_KEYS`).
 const MAX_KEYS: usize = 32;
 
-/// One column or expression of a key.
+/// One column or expression of a partition key.
 struct KeyPart {
     attnum: i16,
     expression: Option<Arc<str>>,
@@ -123,8 +123,8 @@ pub(crate) fn check_not_in_key(
     Err(PgError::new(code::INVALID_TABLE_DEFINITION, message))
 }
 
-/// Returns the comparison function's member of a user-defined B-tree operator class. It must not be dropped, because
-/// tuple routing needs it.
+/// Returns the address of the `pg_amproc` row for the comparison function of a user-defined B-tree operator class. That
+/// row must not be dropped, because tuple routing needs the function.
 fn comparison_member(scope: &StatementScope<'_>, opclass: &PgOpclass) -> PgResult<Option<ObjectAddress>> {
     let (catalog, input) = (scope.catalog(), opclass.opcintype);
     if opclass.opcmethod != BTREE

@@ -170,8 +170,8 @@ fn all_in_schemas(
 }
 
 /// Returns `pg_class` rows that include all tables, views and sequences of a schema. `pg_class` has no index by schema,
-/// so they are found through their dependencies on the schema. A built-in schema may have relations without that
-/// dependency, so for one the whole catalog is returned.
+/// so the relations are found through their dependencies on the schema. A built-in schema may have relations without
+/// that dependency, so for such a schema all of `pg_class` is returned.
 fn candidate_relations(scope: &StatementScope<'_>, schema: Oid) -> PgResult<Vec<PgClass>> {
     if redoubt_version::is_built_in(schema) {
         return scope.catalog().scan();

@@ -73,7 +73,7 @@ pub fn drop_owned(tx: Transaction<'_>, roles: &[RoleSpec], behavior: DropBehavio
 }
 
 /// Resolves and locks the roles, and checks that the current role has their privileges. It may wait for other commands
-/// on the same roles, so `scope` may be stale afterwards.
+/// on the same roles, so the catalog view in `scope` may be outdated afterwards.
 fn resolve_and_lock_roles(scope: &StatementScope<'_>, roles: &[RoleSpec], verb: &str) -> PgResult<Vec<Oid>> {
     let mut found = Vec::with_capacity(roles.len());
     for role in roles {

@@ -94,8 +94,9 @@ pub(super) fn check_may_change(scope: &StatementScope<'_>, role: &PgAuthid, verb
     }
 }
 
-/// Checks that a role may be dropped, renamed or lose [`RdsRole::SETTING`]. `rds_superuser` must remain while
-/// non-superusers own event triggers, because only its existence stops those from firing for superusers.
+/// Checks that a role may be dropped, renamed or lose the [`RdsRole::SETTING`] that marks it as an RDS role.
+/// `rds_superuser` must remain while non-superusers own event triggers, because those triggers are kept from firing for
+/// superusers only while it exists.
 pub(crate) fn check_may_remove_rds_role(scope: &StatementScope<'_>, role: Oid) -> PgResult<()> {
     let catalog = scope.catalog();
     if catalog.rds_role(RdsRole::Superuser)? != Some(role) {

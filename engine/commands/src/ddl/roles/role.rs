@@ -196,7 +196,8 @@ fn password(tx: Transaction<'_>, role: &str, text: Option<&str>) -> PgResult<Opt
             Ok(None)
         }
         Some(text) => {
-            /// The longest stored password that fits in a `pg_authid` row, which is read before a database is selected.
+            /// The maximum length of a stored password. It must fit in the `pg_authid` row itself, because that row is
+            /// read before a database is selected.
             const MAX_STORED_BYTES: usize = 512;
             let by_md5 = &*tx.settings.text(Parameter::PasswordEncryption) == "md5";
             let stored = stored_password(

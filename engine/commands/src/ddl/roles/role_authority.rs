@@ -48,8 +48,8 @@ pub(crate) fn check_may_alter(
     })
 }
 
-/// Requires CREATEROLE and ADMIN on the role, in versions that have this rule. The RDS restrictions apply in all
-/// versions.
+/// Checks that the current role has CREATEROLE and the ADMIN option on `role`, in versions that have this rule. The RDS
+/// restrictions apply in all versions.
 pub(crate) fn check_may_manage(scope: &StatementScope<'_>, role: &PgAuthid, verb: &str) -> PgResult<()> {
     super::rds_roles::check_may_change(scope, role, verb)?;
     if !Behavior::MembershipsByGrantor.is_on() {
@@ -82,7 +82,8 @@ pub(crate) fn check_superuser_target(
     ))
 }
 
-/// Returns the attributes that the options set and the current role lacks, most powerful first, with their new values.
+/// Returns the role attributes that the options set but the current role lacks, each with its new value. The most
+/// powerful come first.
 fn missing_attributes(
     scope: &StatementScope<'_>,
     options: &[RoleOption],

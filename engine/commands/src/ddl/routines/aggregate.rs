@@ -65,7 +65,8 @@ impl Arguments {
     }
 }
 
-/// The functions of one implementation of an aggregate: the plain one or the moving-aggregate one.
+/// The functions of one implementation of an aggregate, which is either the plain or the moving-aggregate
+/// implementation.
 #[derive(Default)]
 struct AggregateFunctions {
     transition: Oid,
@@ -176,7 +177,7 @@ pub fn create_aggregate(tx: Transaction<'_>, create: &CreateAggregate) -> PgResu
     ddl.create_function(&new, replaced).map(|_| ())
 }
 
-/// Returns the aggregate's parameters. The old syntax allows at most one.
+/// Returns the parameters of a new aggregate. The old CREATE AGGREGATE syntax allows at most one.
 fn parameters(
     scope: &StatementScope<'_>,
     create: &CreateAggregate,
@@ -320,7 +321,8 @@ fn check_same_kind(scope: &StatementScope<'_>, oid: Oid, new: &PgAggregate) -> P
     Ok(())
 }
 
-/// Resolves the functions of one implementation. `prefix` is `m` for the moving-aggregate one.
+/// Resolves the transition and final functions of one implementation of an aggregate. `prefix` is `m` for the
+/// moving-aggregate implementation.
 fn resolve_functions(
     scope: &StatementScope<'_>,
     definition: &Definition<'_>,

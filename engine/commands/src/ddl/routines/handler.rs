@@ -16,8 +16,8 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use std::sync::Arc;
 
-/// The requirements for one of an object's support functions: its role's name, its argument types, and the suffix that
-/// its symbol must have.
+/// The requirements for one of an object's support functions: the name of its purpose, its argument types, and the
+/// suffix that its symbol must have.
 type HandlerSpec = (&'static str, &'static [Oid], &'static str);
 
 pub(crate) fn create_conversion(

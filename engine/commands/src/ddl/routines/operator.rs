@@ -178,7 +178,8 @@ fn add_properties(
     Ok(())
 }
 
-/// Checks that only binary or Boolean operators have the properties that require this.
+/// Checks that an operator is binary, or returns boolean, if one of its properties (such as a commutator or HASHES)
+/// requires that.
 fn check_properties(row: &PgOperator, commutator: bool, negator: bool) -> PgResult<()> {
     let refuse =
         |who: &str, what: &str| Err(invalid_function_definition(format!("only {who} operators can {what}")));
@@ -258,8 +259,8 @@ fn find_estimator(scope: &StatementScope<'_>, name: &ObjectName, join: bool) -> 
     Err(invalid_function_definition(message))
 }
 
-/// Identifies an operator named as a commutator or negator: an existing one, or else a future one, by default in the
-/// schema `own`.
+/// Identifies an operator that is named as a commutator or negator. If it does not exist yet, the result describes the
+/// operator to be created, by default in the schema `own`.
 fn operator_key(
     scope: &StatementScope<'_>,
     name: &OpName,

@@ -83,8 +83,8 @@ pub(crate) fn make_sequence(
     Ok((oid, owned_by))
 }
 
-/// Writes a sequence's data row into new storage. The row is frozen, so all snapshots see it, as they do its later
-/// values.
+/// Writes a sequence's data row into new storage. The row is frozen so that all snapshots see it, just as they all see
+/// later changes to it.
 fn write_sequence_row(scope: &StatementScope<'_>, oid: Oid, row: SequenceRow) -> PgResult<()> {
     let tid =
         scope.open(oid)?.heap.insert_frozen(scope.tx.txn(), &mut row.form()?, InsertOptions::default())?;

@@ -31,8 +31,8 @@ struct RawSequenceOptions<'a> {
     owned_by: Option<&'a ObjectName>,
 }
 
-/// Applies the options to `old` and its current row or, if there is none, to a new sequence whose default type is
-/// `type_oid`.
+/// Computes a sequence's definition from the options. `old` holds the parameters and row of an existing sequence.
+/// Without it, a new sequence is defined, whose default type is `type_oid`.
 ///
 /// # Errors
 /// `42601` for a repeated option, `22023` for inconsistent values, or an error from resolving the type.

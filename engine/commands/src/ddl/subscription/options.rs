@@ -35,8 +35,9 @@ impl<'a> Options<'a> {
             .transpose()
     }
 
-    /// Whether CREATE SUBSCRIPTION should perform the action that the option `name` controls. The action needs a
-    /// connection; `lacks_slot` means that it also needs a slot and there is none.
+    /// Whether CREATE SUBSCRIPTION should perform the action that the option `name` controls, such as `create_slot`.
+    /// Each such action needs a connection. `lacks_slot` says that the action also needs a replication slot, and that
+    /// the subscription has none.
     pub(super) fn is_action_enabled(&self, name: &str, lacks_slot: bool) -> PgResult<bool> {
         let excluded =
             |by| Err(syntax_error(format!("{by} and {name} = true are mutually exclusive options")));

@@ -56,7 +56,7 @@ pub fn connect(
     Ok(remote)
 }
 
-/// Like [`connect`], for use within a statement.
+/// Opens a replication connection to the publisher from within a statement. See [`connect`].
 pub(super) fn connect_in_statement(
     scope: &StatementScope<'_>,
     row: &PgSubscription,

@@ -218,8 +218,8 @@ fn check_updatable(scope: &StatementScope<'_>, view: &Relation) -> PgResult<()> 
     }
 }
 
-/// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because the log is the database. Only
-/// the catalog entries change, and with them which tables may reference each other.
+/// Implements SET LOGGED and SET UNLOGGED. A table's data is logged either way, because storage builds all pages from
+/// the log. Only the catalog entries change, which determine which tables may reference each other.
 pub(crate) fn set_persistence(tx: Transaction<'_>, table: Oid, persistence: char) -> PgResult<()> {
     let relation = load_relation(tx, table)?;
     let word = if persistence == 'p' { "logged" } else { "unlogged" };

@@ -22,7 +22,8 @@ pub(crate) fn lock_inheritors(tx: Transaction<'_>, table: Oid, only: bool) -> Pg
     lock_inheritors_in_mode(tx, table, only, LockMode::AccessExclusive)
 }
 
-/// Like [`lock_inheritors`], with a given lock mode.
+/// Locks a table's descendants in the given mode, and returns the table and its descendants. See
+/// [`lock_inheritance_tree`].
 pub(crate) fn lock_inheritors_in_mode(
     tx: Transaction<'_>,
     table: Oid,
@@ -46,7 +47,8 @@ pub(crate) fn lock_descendants(tx: Transaction<'_>, table: Oid, mode: LockMode) 
     lock_tree(tx, mode, |scope| scope.catalog().all_inheritors(table))
 }
 
-/// Like [`lock_descendants`], for the part of a tree that `list` returns. The root must come first.
+/// Locks the tables of an inheritance tree that `list` returns, and returns the list as it is once the locks are held.
+/// The root must come first.
 pub(crate) fn lock_tree(
     tx: Transaction<'_>,
     mode: LockMode,
@@ -62,7 +64,7 @@ pub(crate) fn lock_children(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<Arc
     lock_children_in_mode(tx, table, LockMode::AccessExclusive)
 }
 
-/// Like [`lock_children`], with a given lock mode.
+/// Locks a table's direct children in the given mode and returns them.
 pub(crate) fn lock_children_in_mode(
     tx: Transaction<'_>,
     table: Oid,
@@ -235,8 +237,8 @@ fn check_may_change_parents(child: &Relation) -> PgResult<()> {
     Err(PgError::new(code::WRONG_OBJECT_TYPE, format!("cannot change inheritance of {what}")))
 }
 
-/// Rejects a child that has row triggers with transition tables, because a statement on the parent does not collect
-/// those for the child.
+/// Rejects a child table that has row triggers with transition tables, because a statement on the parent does not
+/// collect transition rows for the child.
 pub(crate) fn check_no_row_transitions(
     tx: Transaction<'_>,
     child: &Relation,

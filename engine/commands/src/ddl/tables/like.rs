@@ -31,7 +31,8 @@ use std::sync::Arc;
 /// The objects from LIKE clauses that must be added after the new table is created.
 #[derive(Default)]
 pub(crate) struct PendingLikeObjects {
-    /// The tables whose statistics objects are copied, each with whether to copy their comments too.
+    /// The tables whose statistics objects are copied, each with a flag for whether the objects' comments are copied as
+    /// well.
     statistics: Vec<(Arc<Relation>, bool)>,
     indexes: Vec<(CreateIndex, Option<Arc<str>>)>,
     column_comments: Vec<(Arc<str>, Arc<str>)>,

@@ -25,11 +25,11 @@ use redoubt_txn::progress::Param;
 /// Which row versions a table rewrite copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RewriteVersions {
-    /// Only the latest versions, as new rows. As in PostgreSQL, the table then looks empty to older snapshots. Deleted
-    /// rows are skipped because converting them could fail or have side effects.
+    /// The rewrite copies only the latest row versions, as new rows. As in PostgreSQL, the table then looks empty to
+    /// older snapshots. Deleted rows are skipped because converting them could fail or have side effects.
     Latest,
-    /// All versions that any snapshot may see, with their visibility information. Used for commands that need no
-    /// rewrite in PostgreSQL.
+    /// The rewrite copies all row versions that any snapshot may see, with their visibility information. Used for
+    /// commands that need no rewrite in PostgreSQL.
     All,
 }
 

@@ -51,7 +51,8 @@ const NEWER_TABLE_OPTIONS: &[(&str, Kind)] = &[
     ("vacuum_max_eager_freeze_failure_rate", Kind::Real(0.0, 1.0)),
 ];
 
-/// B-tree parameters. The last one is accepted for old dumps, and has no effect in PostgreSQL either.
+/// The storage parameters of a B-tree. `vacuum_cleanup_index_scale_factor` is accepted for old dumps and has no effect,
+/// as in PostgreSQL.
 const BTREE_OPTIONS: &[(&str, Kind)] = &[
     ("fillfactor", Kind::Int(10, 100)),
     ("deduplicate_items", Kind::Bool),
@@ -60,7 +61,8 @@ const BTREE_OPTIONS: &[(&str, Kind)] = &[
 /// GiST parameters. `buffering` affects only how the index is built, not the result.
 const GIST_OPTIONS: &[(&str, Kind)] =
     &[("fillfactor", Kind::Int(10, 100)), ("buffering", Kind::OneOf(&["on", "off", "auto"]))];
-/// GIN parameters. Entries go directly into the tree, so the pending list is always empty and within any limit.
+/// The storage parameters of a GIN index. Entries go directly into the tree, so the pending list is always empty and
+/// its limit has no effect.
 const GIN_OPTIONS: &[(&str, Kind)] =
     &[("fastupdate", Kind::Bool), ("gin_pending_list_limit", Kind::Int(64, i32::MAX as i64))];
 /// BRIN parameters. Every range is always summarized, regardless of `autosummarize`.

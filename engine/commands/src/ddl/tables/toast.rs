@@ -15,7 +15,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 
-/// PostgreSQL creates a TOAST table for a table whose rows can be longer than this.
+/// The maximum row size above which a table gets a TOAST table, as in PostgreSQL.
 const TOAST_THRESHOLD_BYTES: i64 = 2000;
 
 /// Creates a table's TOAST table if it needs one, keeps its persistence and access method in sync with the table's, and

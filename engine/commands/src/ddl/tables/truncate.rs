@@ -248,8 +248,8 @@ pub(crate) fn check_not_in_use(tx: Transaction<'_>, table: &Relation, statement:
     tx.check_no_pending_events(table, statement)
 }
 
-/// Like [`check_not_in_use`], before a relation's storage is replaced or dropped. Queries run by routines and commands
-/// also count as uses then.
+/// Checks that a relation is not in use before its storage is replaced or dropped. Unlike in [`check_not_in_use`],
+/// queries run by routines and commands count as uses.
 pub(crate) fn check_storage_not_in_use(
     tx: Transaction<'_>,
     relation: &Relation,

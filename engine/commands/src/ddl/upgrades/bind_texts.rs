@@ -24,8 +24,9 @@ use redoubt_version::is_built_in;
 use std::cell::Cell;
 use std::sync::Arc;
 
-/// Binds the definitions of this database's objects whose OID is at least `first`. A definition whose SQL no longer
-/// resolves is logged and left unchanged. Returns whether all were bound.
+/// Converts the definitions that are stored as SQL text to analyzed trees, for this database's objects whose OID is at
+/// least `first`. A definition whose SQL no longer resolves is logged and left unchanged. Returns whether all were
+/// converted.
 ///
 /// # Errors
 /// Fails if the catalogs cannot be read or written.
@@ -78,11 +79,11 @@ struct SqlDefinition<'a> {
     only_recorded: bool,
 }
 
-/// The search path that formats 2 and 3 used to resolve a definition's names at run time.
+/// The search path that storage formats 2 and 3 used to resolve a definition's names at run time.
 #[derive(Clone, Copy, PartialEq)]
 enum LegacySearchPath {
     Catalog,
-    /// `pg_catalog` and the relation's own schema. Used for views and column defaults.
+    /// The path is `pg_catalog` and the relation's schema. Used for views and column defaults.
     OwnSchema,
 }
 

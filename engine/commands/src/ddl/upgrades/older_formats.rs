@@ -17,7 +17,7 @@ use redoubt_statement::transaction::Transaction;
 use redoubt_txn::LockMode;
 use redoubt_version::{FIRST_NORMAL_OID, is_built_in};
 
-/// The schema for the operator classes that use format 4's hash function.
+/// The name of the schema for the operator classes that use the `jsonb` hash function of storage format 4.
 const SCHEMA: &str = "redoubt_format_4";
 
 /// Applies a migration's catalog changes and returns whether they are complete.
@@ -57,7 +57,7 @@ pub fn outdated_indexes(tx: Transaction<'_>, migration: Migration) -> PgResult<V
     Ok(found)
 }
 
-/// Rebuilds one of the [`outdated_indexes`].
+/// Rebuilds an index whose keys a migration changes. See [`outdated_indexes`].
 ///
 /// # Errors
 /// `23505` if its old keys allowed duplicates to be inserted.
@@ -100,8 +100,8 @@ fn keep_partition_hashes(tx: Transaction<'_>) -> PgResult<()> {
         .try_for_each(|table| keep_partition_hash(tx, table.partrelid))
 }
 
-/// Gives a new table the old hash function if it is restored from an older dump. A dump loads each partition by name,
-/// so rows must be routed as in the original table.
+/// Gives a new hash-partitioned table the `jsonb` hash function of storage format 4, if it is being restored from an
+/// older dump. A dump loads each partition by name, so rows must be routed as in the original table.
 pub(crate) fn choose_partition_hash(tx: Transaction<'_>, table: Oid) -> PgResult<()> {
     if tx.settings.bool(Parameter::Format4Partitions) { keep_partition_hash(tx, table) } else { Ok(()) }
 }
@@ -141,7 +141,8 @@ fn columns_hashing_jsonb(tx: Transaction<'_>, table: Oid) -> PgResult<Vec<(usize
     Ok(found)
 }
 
-/// Returns the format 4 hash operator class for `jsonb`, or for all arrays, records or ranges. Creates it on first use.
+/// Returns the hash operator class that hashes as storage format 4 did, for `jsonb` or for all arrays, records or
+/// ranges. Creates it on first use.
 fn format_4_class(tx: Transaction<'_>, class_type: Oid) -> PgResult<Oid> {
     let scope = StatementScope::current(tx)?;
     let schema = match scope.catalog().namespace_by_name(SCHEMA)? {

@@ -36,7 +36,7 @@ pub(super) struct RefreshDiff {
     rows: TupleStore,
     /// The view's rows to delete, sorted by TID.
     removed: Sort,
-    /// The entries of `rows` to insert, sorted by row number.
+    /// The entries of the `new_rows` that must be inserted, sorted by row number.
     added: Sort,
 }
 
@@ -204,12 +204,12 @@ fn duplicate_row(scope: &StatementScope<'_>, view: &Relation, row: &[Datum]) -> 
     Ok(PgError::new(code::CARDINALITY_VIOLATION, message).detail(format!("Row: {text}")))
 }
 
-/// Whether the transaction's snapshot sees the view's latest rows. If it returns false, the snapshot sees no rows at
-/// all.
+/// Whether the transaction's snapshot sees the materialized view's latest rows. If it returns false, the snapshot sees
+/// no rows at all.
 ///
 /// # Errors
-/// `40001` if the snapshot sees the rows from before another transaction's refresh, because it would then see a mixture
-/// of those and its own.
+/// `40001` if the snapshot sees the rows from before another transaction's refresh. After this refresh it would see a
+/// mixture of those rows and the new ones.
 fn sees_latest_rows(heap: &Arc<Heap>, txn: &Txn) -> PgResult<bool> {
     let mut seen = HeapScan::new(heap.clone(), txn.statement_snapshot()?);
     let mut latest = HeapScan::new(heap.clone(), txn.latest_snapshot()?);
@@ -237,7 +237,7 @@ fn decode_tid(position: u64) -> Tid {
     Tid::new((position >> u16::BITS) as u32, position as u16)
 }
 
-/// The sort entry for one row.
+/// The digest and position of one row, by which old and new rows are sorted and matched.
 #[derive(Clone, Copy)]
 struct Entry {
     digest: [u8; 32],

@@ -28,12 +28,12 @@ pub(crate) struct HashAggregateState {
 pub(super) struct HashedGroups {
     id: NodeId,
     tables: Option<Vec<GroupHashTable>>,
-    /// The table and group to return next.
+    /// The index of the hash table, and of the group within it, to return next.
     position: (usize, usize),
     reservation: Option<Reservation>,
     /// The spilled rows of groups that did not fit in memory.
     spill: Option<Box<AggregateSpill>>,
-    /// The peak memory use in bytes, and the number of batches aggregated.
+    /// The peak memory use, in bytes.
     peak_bytes: usize,
     batch_count: u64,
 }
@@ -44,7 +44,8 @@ struct GroupHashTable {
     keys: Vec<(Slot, KeyEquality)>,
     index: HashTable<(u64, u32)>,
     group_count: usize,
-    /// For each group in turn, its keys followed by its carried columns.
+    /// The stored values of all groups, concatenated. Each group has its keys, followed by the other input columns that
+    /// the output needs.
     values: Vec<Datum>,
     width: usize,
     /// For each group in turn, one state per aggregate call.

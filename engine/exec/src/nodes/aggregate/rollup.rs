@@ -24,7 +24,7 @@ pub(crate) struct RollupState {
     progress: Option<RollupProgress>,
 }
 
-/// The progress of one scan through the phases.
+/// The state of one pass over the grouping sets, which are computed in phases, one per sort order.
 struct RollupProgress {
     phase: usize,
     /// The sorted input of this phase. `None` in the first phase.
@@ -32,7 +32,8 @@ struct RollupProgress {
     /// The sort that collects the input of the next phase.
     sink: Option<PhaseInput>,
     hashed: HashedGroups,
-    /// The open groups of the phase's smallest sets, smallest set first.
+    /// The groups that are currently being aggregated, at most one for each grouping set of this phase, starting with
+    /// the set that has the fewest keys.
     open: Vec<OpenGroup>,
     /// A row that has been read but not yet added to any group, with the number of leading keys it shares with the
     /// previous row.

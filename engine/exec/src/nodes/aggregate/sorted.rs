@@ -16,7 +16,7 @@ pub(crate) struct SortedAggregateState {
     /// A copy of the next group's first row. It must be saved because finalising the current group, and evaluating
     /// expressions on it, overwrite the input's slots.
     pending: Option<Vec<Datum>>,
-    /// Reusable buffers for a group's keys and carried columns, and for its states.
+    /// A reusable buffer for a group's keys and the other input columns that the output needs.
     values: Vec<Datum>,
     states: Vec<CallState>,
     done: bool,

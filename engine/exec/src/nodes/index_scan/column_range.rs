@@ -9,7 +9,7 @@ use redoubt_plan::metadata::{IndexColumn, IndexInfo};
 use redoubt_plan::scan::{IndexCondition, IndexTest};
 use std::ops::{Bound, Range};
 
-/// The strategy numbers of B-tree operator families.
+/// The B-tree strategy number of `<`.
 const LESS: u8 = 1;
 const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
@@ -20,9 +20,10 @@ const GREATER: u8 = 5;
 pub(super) struct ColumnRange {
     /// The buffer of encoded keys that the other fields index into.
     bytes: Vec<u8>,
-    /// If not empty, the column must equal one of these values (NULL for IS NULL). They are in ascending order.
+    /// The values that equality conditions allow for the column (NULL for IS NULL), in ascending order, as ranges of
+    /// `bytes`. Empty if there is no such condition.
     points: Vec<Range<usize>>,
-    /// The bounds of the range, in index order. In a descending column the greater values come first.
+    /// The bound at which the range starts, in index order. In a descending column that is the greater value.
     first: Option<ColumnBound>,
     last: Option<ColumnBound>,
     not_null: bool,
@@ -36,13 +37,14 @@ pub(super) struct ColumnRange {
 struct ColumnBound {
     start: usize,
     value_end: usize,
-    /// The end offset, including the keys of the following columns in a row comparison.
+    /// The offset at which the bound's encoded bytes end. For a row comparison, they include the keys of the following
+    /// columns.
     end: usize,
     inclusive: bool,
 }
 
 impl ColumnRange {
-    /// Recomputes the range from the conditions on column `at`, and returns their number.
+    /// Recomputes the range from the conditions on the index column `at`, and returns the number of those conditions.
     pub(super) fn compute<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -65,7 +67,8 @@ impl ColumnRange {
         self.points.iter().map(|point| &self.bytes[point.clone()])
     }
 
-    /// Whether the points alone, or else the bounds, express all of the conditions.
+    /// Whether the list of allowed values alone (or, without such a list, the two bounds) expresses all of the
+    /// conditions.
     pub(super) fn is_exact(&self) -> bool {
         !self.is_lossy && (self.points.is_empty() || !self.not_null)
     }
@@ -174,8 +177,8 @@ impl ColumnRange {
         Ok(())
     }
 
-    /// Sorts the last condition's points, and intersects them with the first `known` points, from earlier conditions,
-    /// if there are any.
+    /// Sorts the values that the last equality condition allows. If earlier conditions had already allowed some (the
+    /// first `earlier_count` in the list), keeps only the values that both allow.
     #[inline(never)]
     fn intersect_points(&mut self, known: usize) {
         let key = |point: &Range<usize>| &self.bytes[point.clone()];
@@ -233,7 +236,8 @@ enum CoercedValue {
     /// The value already has the column's type.
     Unchanged,
     Value(Datum),
-    /// The value's [`neighbours`] in the column's type, which may match more rows.
+    /// The values of the column's type that are nearest to the comparison value ([`cross_type_bounds`]). Searching for
+    /// them may match more rows than the condition does.
     Neighbours(Vec<Datum>),
     /// The comparison is false for every value.
     NeverTrue,

@@ -12,11 +12,12 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// When an array condition is searched once per element, that condition and the current element.
+/// The array condition that is being searched one element at a time, and the current element. `None` if there is no
+/// such condition.
 pub(in crate::nodes) type CurrentElement<'e> = Option<(&'e IndexCondition, &'e Datum)>;
 
-/// Returns the strategy and value for a condition. An array condition other than the current element's is left to the
-/// recheck.
+/// Returns the strategy number and the comparison value of an index condition. Returns `None` for an array condition
+/// other than the one that `element` belongs to, which is left to the recheck.
 pub(in crate::nodes) fn comparison_operand<'a>(
     x: &mut Exec<'a>,
     condition: &'a IndexCondition,
@@ -60,7 +61,8 @@ pub(in crate::nodes) fn search_conditions<'a>(
     Ok(Some(found))
 }
 
-/// A distance's rank, and the distance itself if it is an integer, since large integers share ranks.
+/// A sort key for a distance: its [`redoubt_access::gist_distance_rank`], and the distance itself if it is an integer,
+/// since different large integers can have the same rank.
 type ExactDistance = (u64, i128);
 
 fn exact_distance(distance: &Datum) -> ExactDistance {
@@ -82,7 +84,7 @@ pub(super) struct GistScanState {
     search: GistSearch,
     /// In a distance-ordered scan, rows queued by their exact distance until no nearer row can be found.
     reorder_queue: BinaryHeap<Reverse<(ExactDistance, GistEntry)>>,
-    /// A lower bound on the distance rank of all rows not yet found.
+    /// A lower bound on the distance of all rows not yet found, as a [`redoubt_access::gist_distance_rank`].
     min_remaining_rank: u64,
     is_ordered: bool,
 }

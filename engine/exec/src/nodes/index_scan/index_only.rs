@@ -18,9 +18,9 @@ use redoubt_txn::{ReadTarget, Snapshot};
 pub(super) struct IndexOnlyState {
     /// The slot for each index column that is needed, up to the last such column.
     slots: Vec<Option<Slot>>,
-    /// See [`columns_in_key`].
+    /// The number of leading index columns that can be decoded from the key; see [`decodable_key_column_count`].
     in_key: usize,
-    /// The leaf that entries currently come from, and the table's visibility mark count from before it was read.
+    /// The scan's batch generation, which identifies the leaf that entries currently come from.
     leaf: u64,
     marks: u64,
     /// The last block checked and whether it is all-visible. Valid only for the current leaf.
@@ -71,7 +71,8 @@ impl IndexOnlyState {
         (self.leaf, self.last_block) = (u64::MAX, None);
     }
 
-    /// Records that an entry was read from `leaf`. `marks` is the table's visibility mark count from before the read.
+    /// Records that an entry was read from the leaf that `leaf_generation` identifies. `map_generation` is the table's
+    /// [`redoubt_access::Heap::visibility_map_generation`] from before the read.
     pub(super) fn record_entry_read(&mut self, leaf: u64, marks: u64) {
         if self.leaf != leaf {
             (self.leaf, self.marks, self.last_block) = (leaf, marks, None);

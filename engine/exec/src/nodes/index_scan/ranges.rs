@@ -85,7 +85,8 @@ impl KeyRanges {
         Ok(())
     }
 
-    /// Appends each of the column's values to each prefix. Both lists are in ascending order, so the result is too.
+    /// Extends the key prefixes by one column, combining each prefix with each value that the column may equal. Both
+    /// lists are in ascending order, so the result is too.
     #[inline]
     fn extend_prefixes(&mut self) {
         if self.prefix_ends.is_empty() && self.column.points().len() == 1 {
@@ -114,7 +115,7 @@ impl KeyRanges {
         &self.all[self.remaining.clone()]
     }
 
-    /// Returns the next range. The caller may swap it with any other range.
+    /// Returns the next range to read. The caller may take it by swapping it with another [`KeyRange`].
     pub(crate) fn take_next(&mut self) -> Option<&mut KeyRange> {
         self.remaining.next().map(|at| &mut self.all[at])
     }

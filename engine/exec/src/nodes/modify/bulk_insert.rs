@@ -43,9 +43,9 @@ pub trait RowSource {
     /// Fails if the row is invalid.
     fn next_row(&mut self, params: &mut Vec<Datum>) -> PgResult<Option<u64>>;
 
-    /// Returns the current row as a heap tuple, instead of as parameters. Allowed only if
-    /// [`BulkInsert::accepts_formed_rows`]. The source must check NOT NULL for its own columns, and leave the others
-    /// NULL.
+    /// Returns the current row as a ready-made heap tuple, instead of as parameters. Allowed only if
+    /// [`BulkInsert::accepts_heap_tuples`]. The source must check NOT NULL for the columns that it provides, and leave
+    /// the others NULL.
     fn formed_row(&self) -> Option<&[u8]> {
         None
     }
@@ -66,7 +66,8 @@ pub struct BulkInsert {
 }
 
 impl BulkInsert {
-    /// Takes the plan of a single INSERT whose values for the columns at these positions are parameters.
+    /// Creates a bulk insertion from the plan of a single INSERT, in which the values of the columns at the positions
+    /// in `columns` are parameters.
     ///
     /// # Errors
     /// `XX000` for any other plan.
@@ -79,12 +80,14 @@ impl BulkInsert {
         }
     }
 
-    /// Enables COPY FREEZE. Nothing else that the session has started may still read the table.
+    /// Enables or disables COPY FREEZE. It may be enabled only if nothing else that the session has started, such as a
+    /// cursor, can still read the table.
     pub fn with_freeze(self, freezes: bool) -> BulkInsert {
         BulkInsert { freezes, ..self }
     }
 
-    /// Whether rows go unchanged into a single table, with nothing that modifies or filters them.
+    /// Whether the source may supply ready-made heap tuples. It may if rows go unchanged into a single table, with
+    /// nothing that modifies or filters them.
     pub fn accepts_formed_rows(&self) -> bool {
         let NodeKind::ModifyTable(node) = &self.plan.nodes[self.plan.root.index()].kind else { return false };
         node.write_info.relation.kind == 'r'
@@ -174,12 +177,12 @@ fn is_new_storage(x: &Exec<'_>, heap: &Heap) -> bool {
 struct InsertBatch {
     rows: usize,
     bytes: usize,
-    /// The tuple buffers, of which the first `rows` are in use.
+    /// The tuple buffers, of which the first `row_count` are in use.
     tuples: Vec<Vec<u8>>,
     lines: Vec<u64>,
     /// The index keys and payloads of all rows, concatenated.
     key_bytes: Vec<u8>,
-    /// One entry per row and index. `None` where a partial index excludes the row.
+    /// The location of each row's key for each index, or `None` where a partial index excludes the row.
     keys: Vec<Option<BatchedKey>>,
     tids: Vec<Tid>,
     ahead: ReadAhead,
@@ -206,7 +209,7 @@ impl InsertBatch {
         &mut self.tuples[self.rows]
     }
 
-    /// Adds the row formed in [`InsertBatch::next_tuple`], whose indexed columns must be in their slots.
+    /// Adds the row formed in [`InsertBatch::next_tuple_buffer`], whose indexed columns must be in their slots.
     fn push<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -237,8 +240,8 @@ impl InsertBatch {
         Ok(())
     }
 
-    /// Inserts B-tree entries for as many rows, starting at `first`, as certainly belong on one leaf. Returns their
-    /// number.
+    /// Inserts the B-tree entries of consecutive rows, starting at row `first`, as long as they certainly belong on the
+    /// same leaf. Returns the number inserted.
     fn insert_leaf_run(
         &self,
         x: &Exec<'_>,

@@ -12,7 +12,8 @@ use redoubt_functions::{Datum, TupleDesc};
 use redoubt_plan::Slot;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 
-/// Finds a row, other than `own`, that conflicts with the new row, whose index columns must have been computed.
+/// Finds a row, other than the one at `new_row_tid`, that conflicts with the new row. The new row's index columns must
+/// have been computed.
 pub(super) fn find_conflict<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,
@@ -47,9 +48,11 @@ pub(super) fn index_values_for_tuple<'a>(
     Ok(found)
 }
 
-/// Checks for rows that conflict with the new one, whose entry is already in the index, waiting for in-progress
-/// transactions that affect the outcome. An ON CONFLICT arbiter rejects the row at once, so that it does not block
-/// others while waiting.
+/// Checks for rows that conflict with the new row, whose entry is already in the index. If an in-progress transaction
+/// decides whether there is a conflict, waits for it.
+///
+/// If the index is an ON CONFLICT arbiter, the conflict is reported at once instead, so that the new row does not block
+/// other transactions during the wait.
 pub(super) fn check<'a>(
     x: &mut Exec<'a>,
     node: &'a ModifyTable,

@@ -13,15 +13,16 @@ use redoubt_plan::modify::ModifyTable;
 
 pub(super) struct FormedRows<'a> {
     node: &'a ModifyTable,
-    /// The columns that the input provides, and the indexed ones among them.
+    /// The columns that the input provides.
     given: Vec<(i16, Slot)>,
     indexed: Vec<(i16, Slot)>,
-    /// The remaining columns, which get their defaults.
+    /// The columns that the input does not provide, which get their defaults.
     omitted: Vec<(i16, Slot)>,
 }
 
 impl<'a> FormedRows<'a> {
-    /// `columns` are the table positions of the columns that the input provides.
+    /// Prepares to complete the heap tuples that COPY FROM supplies. `columns` are the table positions of the columns
+    /// that the input provides.
     pub(super) fn new(node: &'a ModifyTable, columns: &[usize]) -> Self {
         FormedRows {
             node,

@@ -12,7 +12,7 @@ use redoubt_plan::modify::ModifyTable;
 use redoubt_txn::WriteTarget;
 use std::ops::Range;
 
-/// A batch is flushed when it reaches this size, which is too small to need memory accounting.
+/// The size at which a batch of GIN entries is flushed. It is small enough that the batch needs no memory accounting.
 const MAX_BYTES: usize = 512 * 1024;
 
 /// GIN entries that have not been inserted yet.

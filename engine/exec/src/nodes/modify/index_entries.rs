@@ -14,11 +14,12 @@ use redoubt_functions::Datum;
 use redoubt_plan::modify::{IndexMaintenance, ModifyTable};
 use redoubt_txn::WriteTarget;
 
-/// Indicates that an index found a conflict, as an ON CONFLICT arbiter reports.
+/// Indicates that inserting an index entry found a conflicting row, which the caller must handle, for example with ON
+/// CONFLICT.
 pub(super) struct IndexConflict;
 
 /// Inserts the new row's entries into all indexes. A duplicate in an arbiter index (one of `arbiters`, or any unique
-/// index if that is empty) is returned to the caller; in other indexes it is an error. `places` has the TIDs of the new
+/// index if that is empty) is returned to the caller; in other indexes it is an error. `tids` has the TIDs of the new
 /// version and of the one that it replaces.
 pub(super) fn insert_all<'a>(
     x: &mut Exec<'a>,
@@ -52,8 +53,10 @@ pub(super) fn insert_all<'a>(
     Ok(refused)
 }
 
-/// Inserts a row's key and payload into one index, and reports a duplicate in a unique index. Unless `waits` is set and
-/// the constraint is not deferrable, the entry is inserted regardless, and a possible duplicate is reported too.
+/// Inserts a row's key and payload into one index, and reports a duplicate in a unique index.
+///
+/// If `may_wait` is set and the constraint is not deferrable, a duplicate prevents the insertion. Otherwise the entry
+/// is always inserted, and even a possible duplicate is reported.
 pub(super) fn insert_entry(
     x: &Exec<'_>,
     index: &IndexMaintenance,

@@ -41,8 +41,11 @@ impl ModifyTableState {
         }
     }
 
-    /// Loads the newest version of a row of `table`, and returns whether some clause may still apply to it. If it no
-    /// longer matches, it and the source row are each processed as unmatched. A row that had no match never gains one.
+    /// Loads the newest version of a concurrently updated row of `table`, and returns whether some WHEN clause may
+    /// still apply to it.
+    ///
+    /// If that version no longer matches its source row, the two are each processed as unmatched. A target row that had
+    /// no match is never given one.
     pub(super) fn recheck_match<'a>(
         &mut self,
         x: &mut Exec<'a>,
@@ -143,7 +146,7 @@ pub(super) fn affected_twice_error() -> PgError {
         .hint("Ensure that not more than one source row matches any one target row.")
 }
 
-/// Returns which sides of the join the child's row has.
+/// Returns whether the child's row has both a source and a target row, or only one of them.
 fn match_kind<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<MatchKind> {
     let slot = node.ctid.ok_or_else(|| PgError::internal("MERGE knows its rows by ctid"))?;
     Ok(match &node.has_source {

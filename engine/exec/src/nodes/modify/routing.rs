@@ -80,9 +80,12 @@ pub(super) fn route_and_insert<'a>(
     Ok(inserted)
 }
 
-/// Rejects header system columns in RETURNING where PostgreSQL does. It has the header of a routed row only if the row
-/// was last formed for a partition: for the destination if its column order differs from the table's, or for the source
-/// `from` if its order is the same.
+/// Rejects the tuple header's system columns (`xmin` and the like) in RETURNING for a row routed to a partition, in the
+/// cases where PostgreSQL does.
+///
+/// PostgreSQL can return them only if the row was last formed for a partition. That is so if the destination's column
+/// order differs from the partitioned table's, or if the row is moved from a partition `from` whose column order is the
+/// same as the table's.
 pub(super) fn check_system_columns<'a>(
     x: &mut Exec<'a>,
     node: &ModifyTable,

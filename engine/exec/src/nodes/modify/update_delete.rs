@@ -345,7 +345,7 @@ pub(super) fn form_updated_tuple<'a, 't>(
     })
 }
 
-/// Whether the values of a changed row can have no further effect: on a result, a trigger or an index conflict.
+/// Whether the values of a changed row cannot affect anything else: no result, no trigger and no index conflict.
 pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
     let is_indexed = |&(attno, _): &(i16, Slot)| node.indexed.get(attno as usize - 1) == Some(&true);
     node.operation != CommandType::Merge
@@ -354,8 +354,8 @@ pub(super) fn is_blind_write(node: &ModifyTable) -> bool {
         && !node.assigned.iter().any(is_indexed)
 }
 
-/// Checks a row against the crosscheck snapshot. A foreign key action finds the latest rows, but above READ COMMITTED
-/// it may change only those that the transaction can see.
+/// Fails if a row is not visible to the crosscheck snapshot, if there is one. A foreign key action finds the latest
+/// rows, but at REPEATABLE READ and above it may change only those that the transaction can see.
 fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
     match &x.crosscheck {
         Some(snapshot)
@@ -371,8 +371,8 @@ fn crosscheck(x: &Exec<'_>, heap: &Heap, tid: Tid) -> PgResult<()> {
     }
 }
 
-/// Computes an updated row's generated columns. One that depends on settings keeps its old value unless its inputs may
-/// have changed.
+/// Computes an updated row's generated columns. A column whose expression depends on settings keeps its old value,
+/// unless the columns that it is computed from may have changed.
 #[inline]
 fn recompute_generated<'a>(x: &mut Exec<'a>, node: &'a ModifyTable) -> PgResult<()> {
     x.run(&node.generated)?;
@@ -394,8 +394,8 @@ pub(super) fn update_lock_mode(node: &ModifyTable, assigned: &[(i16, Slot)]) -> 
     if assigns_key { RowLockMode::Update } else { RowLockMode::NoKeyUpdate }
 }
 
-/// Accepts a row that this command has already changed through another joined row, so that it is skipped. Fails if a
-/// later command changed it.
+/// Checks a row that the current transaction has already changed. Succeeds if the current command changed it, through
+/// another joined row, so that the caller skips it. Fails if a later command changed it.
 pub(super) fn check_self_modified(node: &ModifyTable, cmax: CommandId, command: CommandId) -> PgResult<()> {
     if cmax == command {
         return Ok(());

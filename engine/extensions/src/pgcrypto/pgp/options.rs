@@ -64,7 +64,7 @@ pub(super) struct Options {
     pub s2k_count: usize,
     /// Whether the data has no SHA-1 integrity check (`disable-mdc`).
     pub is_unprotected: bool,
-    /// The expected option values, in the order of [`EXPECTABLE`].
+    /// The values that the `expect-NAME` options require, in the order of [`EXPECT_OPTIONS`].
     expected: [Option<usize>; EXPECTABLE.len()],
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Key {
     algorithm: u8,
     /// The modulus: n for RSA, p for Elgamal.
     modulus: BoxedMontyParams,
-    /// The other public parameters: e for RSA, g and y for Elgamal.
+    /// The public parameters other than the modulus: e for RSA, g and y for Elgamal.
     public: Vec<BoxedUint>,
     /// For a secret key, the part of its packet that follows the public parameters.
     secret: Option<Vec<u8>>,

@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Punctuation and symbols in the order of glibc before 2.28.
 const OLD_PUNCTUATION: &str =
     "´`^¨~÷×<=>¬|¦°µ _¯\u{AD}-,;:!¡?¿/.·¸'‘’\"“”«»()[]{}§¶©®™@¤¢$£¥₠₡₢₣₤₥₦₧₨₩₪₫€₭₮₯*\\&#%+±←→↑↓";
-/// Since 2.28, punctuation sorts by code point. The characters listed here have one-byte weights.
+/// The punctuation characters that have one-byte weights since glibc 2.28, which sorts punctuation by code point.
 const PUNCTUATION: &str = "\t\n\x0B\x0C\r !\"#%&'()*+,-./:;<=>?@[\\]^_`{|}~";
-/// The first bytes of fourth-level weights. The weights of the punctuation listed above lie between `FIRST_PUNCTUATION`
-/// and `SYMBOL`.
+/// This constant and the following ones are the first bytes of fourth-level weights, by class of character. The
+/// one-byte weights of punctuation lie between `FIRST_PUNCTUATION_WEIGHT` and `SYMBOL_WEIGHT`.
 pub(super) const BLANK: u8 = 0x01;
 const UNKNOWN: u8 = 0x02;
 const CONTROL: u8 = 0x03;
@@ -28,16 +28,16 @@ const MIN_WEIGHT_BYTE: u8 = 2;
 /// A placeholder for the case weight of letters that have only a first-level weight.
 const NO_CASE: u8 = 1;
 
-/// A weight on the fourth level.
+/// A collation element's weight on the fourth level, which is compared after letters, accents and case.
 #[derive(Clone, Default)]
 pub(super) enum FourthLevelWeight {
     #[default]
     None,
-    /// The weight of a letter that the first three levels identify.
+    /// The weight of a letter that its letter, accent and case weights identify uniquely.
     Common,
-    /// The weight of any other letter.
+    /// The weight of a letter that its letter, accent and case weights do not identify uniquely.
     Variant,
-    /// The weight of a punctuation character, which is lower than the common weight.
+    /// A weight that sorts below the common weight of letters, such as that of a punctuation character.
     Lower(SmallVec<[u8; 8]>),
 }
 
@@ -64,11 +64,11 @@ pub(crate) struct Table {
     elements: Vec<Element>,
     /// Indexes into `elements`, by code point.
     by_char: Vec<u32>,
-    /// Elements of two or three characters.
+    /// The index in `elements` of each contraction: two or three characters that sort as a unit.
     contractions: FxHashMap<Box<str>, u32>,
     /// The length of a letter's weight, by its first byte.
     letter_bytes: [u8; 256],
-    /// The decodable letters, by first-level weight and case.
+    /// The letters that can be recovered from a sort key, by first-level weight and case weight.
     decodable_letters: FxHashMap<(u32, u8), char>,
     punctuation: Vec<char>,
 }
@@ -348,7 +348,8 @@ fn weights_in_listed_order(characters: impl IntoIterator<Item = char>) -> Vec<(S
     positions.into_iter().map(|(c, at)| (c.to_string(), weights(at))).collect()
 }
 
-/// ASCII, half-width kana, JIS X 0208 and JIS X 0212, each in the order of its codes.
+/// Returns the characters of the Japanese locale in sort order: ASCII, half-width kana, JIS X 0208 and JIS X 0212, each
+/// in the order of its codes.
 fn japanese_characters() -> Vec<char> {
     let pairs =
         |rows: Vec<u8>| rows.into_iter().flat_map(|row| (0xA1..=0xFE).map(move |cell| vec![row, cell]));

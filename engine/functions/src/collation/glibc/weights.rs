@@ -13,11 +13,11 @@ pub(super) const HAN: RangeInclusive<char> = '\u{4E00}'..='\u{9FA5}';
 /// On the second level of ICU's keys, bytes up to this value encode runs of common weights.
 const ICU_LAST_ACCENT_RUN: u8 = 0x45;
 /// On the third level of ICU's keys, bytes up to this value encode runs of common weights. A single common weight is
-/// [`ICU_COMMON`].
+/// [`ICU_COMMON_WEIGHT`].
 const ICU_LAST_CASE_RUN: u8 = 0xC5;
 const ICU_COMMON: u8 = 0x05;
-/// Accent weights that sort after all others: the horn and a letter's special form (both only before 2.28), and the
-/// ligature marker.
+/// This constant and the next two are accent weights that sort after all others: the horn diacritic and a letter's
+/// special form (both only before glibc 2.28), and the ligature marker.
 const HORN: [u8; 2] = [0xFF, 0];
 const SPECIAL_FORM: [u8; 2] = [0xFF, 1];
 const LIGATURE: [u8; 2] = [0xFF, 2];

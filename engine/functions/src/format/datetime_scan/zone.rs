@@ -8,8 +8,8 @@ use redoubt_error::{PgError, PgResult, code};
 use redoubt_version::Behavior;
 
 impl ParsedFields {
-    /// Parses an OF or TZ field. OF is hours with optional minutes. TZ is the same, or else the longest zone
-    /// abbreviation that the text starts with.
+    /// Parses the input for the template pattern `OF` or `TZ`. `OF` accepts an offset in hours with optional minutes.
+    /// `TZ` accepts such an offset, or else the longest zone abbreviation that the text starts with.
     pub(super) fn parse_zone(
         &mut self,
         piece: &FieldPiece,

@@ -65,8 +65,8 @@ impl Converter {
         Ok(())
     }
 
-    /// Returns the next unit to convert: the first character, together with the second if the destination has a single
-    /// code for both.
+    /// Returns the bytes to convert next: the first character, together with the second if the destination encoding has
+    /// a single code for both.
     fn first_unit<'b>(&self, bytes: &'b [u8]) -> PgResult<&'b [u8]> {
         // When converting MULE_INTERNAL to a single-byte encoding, anything outside that character set is reported as
         // having no equivalent, without being validated first.
@@ -91,7 +91,8 @@ impl Converter {
         Ok(own)
     }
 
-    /// Converts and writes one non-ASCII unit. `text` is a scratch buffer.
+    /// Converts one non-ASCII character, or a pair that has a single code in the destination encoding, and appends the
+    /// result. `text` is a scratch buffer.
     fn put(&self, own: &[u8], text: &mut String, out: &mut Vec<u8>) -> Option<()> {
         let code = match self.route {
             Route::Recoded(recode) => recode(code_of(own))?,
@@ -111,7 +112,8 @@ impl Converter {
     }
 }
 
-/// Converts one unit by way of Unicode. Returns `None`, and writes nothing, if it has no equivalent.
+/// Converts one character (or a pair with a single code) by way of Unicode. Returns `None`, and writes nothing, if it
+/// has no equivalent.
 fn by_unicode(
     (from, to): (Encoding, Encoding),
     own: &[u8],

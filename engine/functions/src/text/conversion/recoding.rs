@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 /// The rows of the second plane of JIS X 0213, in the order in which Shift JIS has them after the first plane.
 const SECOND_PLANE: [u8; 26] =
     [1, 8, 3, 4, 5, 12, 13, 14, 15, 78, 79, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94];
-/// The number of rows in a plane, and of cells in a row.
+/// The number of rows in a plane of the JIS X 0213 character set, and also of cells in a row.
 const SIDE: u8 = 94;
 
 /// A range of consecutive codes: the first, the last, and the code that the first maps to in MULE_INTERNAL or BIG5.
@@ -19,7 +19,8 @@ type Run = [u32; 3];
 static BIG5_TO_MULE: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("big5_to_mule.txt")));
 static MULE_TO_BIG5: LazyLock<Vec<Run>> = LazyLock::new(|| runs(include_str!("mule_to_big5.txt")));
 
-/// The other character sets of MULE_INTERNAL.
+/// The character sets of MULE_INTERNAL other than those for BIG5. Each entry has an encoding's name and the range of
+/// its codes that the set covers.
 const CHARACTER_SETS: [(&str, Run); 10] = [
     ("LATIN1", [0x80, 0xFF, 0x8180]),
     ("LATIN2", [0x80, 0xFF, 0x8280]),

@@ -24,15 +24,15 @@ pub(super) enum TableSource {
     Unconverted,
     /// A part of ISO 8859, by its WHATWG label. 0x80 to 0x9F are control characters.
     Iso(&'static str),
-    /// The WHATWG table with this label, without control characters and private use characters, which only GB18030
-    /// includes.
+    /// The table of the WHATWG encoding with this label. Control characters and private use characters are left out,
+    /// except in GB18030.
     Web(&'static str, &'static Differences),
-    /// JIS X 0213.
+    /// The table of the Japanese character set JIS X 0213.
     Jis2004(&'static Differences),
-    /// The codes of other encodings, each preceded by a byte that identifies its character set. It cannot be converted
-    /// to Unicode.
+    /// MULE_INTERNAL, which consists of the codes of other encodings, each preceded by a byte that identifies its
+    /// character set. It cannot be converted to Unicode.
     Mule,
-    /// There is no table.
+    /// No table is available for the encoding.
     Missing,
 }
 
@@ -40,15 +40,15 @@ pub(super) enum TableSource {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ByteStructure {
     Single,
-    /// Two bytes from 0xA1 to 0xFE.
+    /// A non-ASCII character is two bytes, each from 0xA1 to 0xFE.
     Euc,
-    /// Like `Euc`, or 0x8E followed by one byte, or 0x8F followed by two.
+    /// A non-ASCII character is two bytes as in `Euc`, or 0x8E followed by one byte, or 0x8F followed by two.
     EucJp,
-    /// Two bytes, except that a half-width kana has one.
+    /// A non-ASCII character is two bytes, except that a half-width kana has one.
     ShiftJis,
-    /// Any two bytes.
+    /// A non-ASCII character is any two bytes.
     Double,
-    /// Two bytes, or four of which the second and the last are digits.
+    /// A non-ASCII character is two bytes, or four of which the second and the last are digits.
     Gb18030,
     /// The first byte determines the length, and the other bytes are non-ASCII.
     Mule,
@@ -99,7 +99,8 @@ const GBK: Differences = Differences {
     assigned: &[],
     encode_overrides: &[('€'..='€', 0x80)],
 };
-/// IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG table, and so are not supported.
+/// How PostgreSQL's EUC_JP differs from the WHATWG table. IBM's 106 additions from 0x8FF3F3 on are not in the WHATWG
+/// table, and so are not supported.
 const EUC_JP: Differences = Differences {
     shape: ByteStructure::EucJp,
     unassigned: &[0xF9A1..=0xFCFE, 0x8FA2B7..=0x8FA2B7],
@@ -162,7 +163,8 @@ const BIG5: Differences = Differences {
     ],
     encode_overrides: &[('\u{FFFD}'..='\u{FFFD}', 0xA15A)],
 };
-/// PostgreSQL implements the 2000 version of GB18030, and WHATWG the 2022 version.
+/// How PostgreSQL's GB18030 differs from the WHATWG table. PostgreSQL implements the 2000 version of the standard, and
+/// WHATWG the 2022 version.
 const GB18030: Differences = Differences {
     shape: ByteStructure::Gb18030,
     assigned: &[

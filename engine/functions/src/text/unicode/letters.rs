@@ -17,7 +17,7 @@ static CASED: CharSet = CharSet::new(r"\p{Changes_When_Casemapped}");
 /// The Unicode version of the provider `builtin`.
 pub(super) const BUILTIN_UNICODE: &str = "16.0";
 
-/// A set of characters, computed lazily for each of the two Unicode versions.
+/// A set of characters, computed lazily for each supported Unicode version: 14.0, and 16.0 for the provider `builtin`.
 struct CharSet {
     definition: &'static str,
     classes: [OnceLock<ClassUnicode>; 2],

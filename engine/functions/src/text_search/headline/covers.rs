@@ -6,7 +6,8 @@ use crate::text_search::tsquery::{Join, Node};
 use redoubt_error::PgResult;
 use std::ops::Range;
 
-/// Returns the minimal covers. `token_indexes` gives the index of each matched token among all tokens.
+/// Returns the minimal covers: the token ranges that satisfy the query and cannot be shortened at either end.
+/// `token_indexes` gives the index of each matched token among all tokens.
 pub(super) fn minimal_covers(
     matched: &[HeadlineToken<'_>],
     token_indexes: &[usize],
@@ -36,8 +37,8 @@ fn next_span(terms: &[MatchPositions], from: i32) -> Option<(i32, i32)> {
     Some((starts.min()?.max(from), last))
 }
 
-/// Returns the positions of each term of the query's conjunctive form, omitting negated terms, or `None` if the text
-/// does not match.
+/// Rewrites the query as an AND of terms, omitting negated ones, and returns the positions at which each term matches.
+/// Returns `None` if the text does not match.
 #[recursive::recursive]
 fn required_positions(text: &[HeadlineToken<'_>], node: &Node) -> PgResult<Option<Vec<MatchPositions>>> {
     crate::interrupts::check()?;

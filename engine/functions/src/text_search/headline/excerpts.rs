@@ -1,5 +1,5 @@
-//! Chooses the tokens that a headline shows: covers are shortened or extended to fit the limits, and those with the
-//! most query matches are picked.
+//! Chooses the tokens that a headline shows. The ranges of tokens that satisfy the query (covers) are shortened or
+//! extended to fit the length limits, and those with the most query matches are picked.
 
 use super::{HeadlineToken, Kind, Limits};
 use std::cmp::Reverse;
@@ -45,8 +45,8 @@ impl<'a> Excerpts<'a> {
         shown
     }
 
-    /// Fits a cover to the limits as the only excerpt. It is extended at its end, and at its start only if the text
-    /// ends too soon.
+    /// Adjusts a range of tokens that satisfies the query to the headline's length limits, when it is the only excerpt.
+    /// The range is extended at its end, and at its start only if the text ends too soon.
     fn fit_cover(&self, cover: &Range<usize>) -> Range<usize> {
         let Limits { min_words, max_words, .. } = self.limits;
         let (least, most) = (self.forward(cover.start, min_words), self.forward(cover.start, max_words));
@@ -88,7 +88,8 @@ impl<'a> Excerpts<'a> {
         }
     }
 
-    /// Returns as much of the rest of a cover as fits in one fragment, starting and ending at a query match.
+    /// Returns the longest leading part of the token range `rest` that fits in one headline fragment, and that starts
+    /// and ends at a query match.
     fn first_fragment(&self, rest: Range<usize>) -> Fragment {
         let is_hit = |at: &usize| self.pieces[*at].is_hit();
         let start = rest.clone().find(is_hit).unwrap_or(rest.end - 1);
@@ -101,7 +102,8 @@ impl<'a> Excerpts<'a> {
         Fragment { range: start..end, hits, spare_words: spare_words + self.words(&(end..counted.end + 1)) }
     }
 
-    /// Extends a fragment with its spare words: up to half of them before it, and the others after it.
+    /// Extends a headline fragment with surrounding words, as far as the word limit allows. Up to half of the added
+    /// words come before it, and the others after it.
     fn extend_fragment(&self, fragment: &Fragment, shown: &[bool]) -> Range<usize> {
         let (Range { start, end }, spare) = (fragment.range.clone(), fragment.spare_words);
         let is_free = |at: &usize| !shown[*at] || self.pieces[*at].is_repeat;

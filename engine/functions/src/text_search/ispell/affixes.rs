@@ -51,7 +51,7 @@ enum Notation {
 
 #[derive(Default)]
 pub(super) struct Affixes {
-    /// The prefixes, and in the next field the suffixes, keyed by the text that they add.
+    /// The prefix rules, keyed by the text that they add to a stem.
     pub prefixes: FxHashMap<String, Vec<Affix>>,
     pub suffixes: FxHashMap<String, Vec<Affix>>,
     pub compounding: FxHashMap<Flag, CompoundPositions>,
@@ -60,7 +60,7 @@ pub(super) struct Affixes {
     aliases: Vec<String>,
 }
 
-/// The properties shared by all rules of one flag.
+/// The properties shared by all affix rules that are defined under one affix flag.
 #[derive(Clone, Copy, Default)]
 struct Group {
     is_suffix: bool,

@@ -13,7 +13,7 @@ pub struct ServerError {
 /// A query's result: rows of text values, with NULL as `None`, or an error.
 pub type QueryResult = Result<Vec<Vec<Option<String>>>, ServerError>;
 
-/// One connection.
+/// A connection to the reference PostgreSQL server.
 pub struct Client {
     write: TcpStream,
     read: BufReader<TcpStream>,
@@ -40,7 +40,7 @@ impl Client {
         self.pipeline(&[sql.to_owned()]).pop().expect("one answer per query")
     }
 
-    /// Runs queries one after the other without waiting in between.
+    /// Sends the queries in batches without waiting for each response, and returns their results in order.
     pub fn pipeline(&mut self, queries: &[String]) -> Vec<QueryResult> {
         let mut answers = Vec::with_capacity(queries.len());
         for chunk in queries.chunks(50) {

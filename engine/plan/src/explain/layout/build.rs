@@ -16,21 +16,22 @@ use redoubt_analyze::query::Expr;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// The output that a parent requests from a line.
+/// The output row that an EXPLAIN line requests from one of its input lines.
 #[derive(Clone)]
 pub(super) struct OutputRequest {
     pub row: Vec<Expr>,
     pub fit: RowFit,
-    /// Below a join, the columns that the query level returns. They come first, in this order.
+    /// For an input of a join, the columns that the query level returns. They come first in the output row, in this
+    /// order.
     pub leading: Option<Vec<Expr>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RowFit {
-    /// The row is stored or sent, so it must have no extra columns.
+    /// The row must have exactly the requested columns, because it is stored or sent.
     Exact,
-    /// Like `Exact`, but for one member table of a Merge Append, which is shown as computing its values before any
-    /// sort.
+    /// The row must have exactly the requested columns, and comes from one member table of a Merge Append. Such a
+    /// member is shown as computing its values before any sort.
     Member,
     /// The parent selects the columns that it needs, so a scan may return all of its columns.
     Loose,
@@ -44,7 +45,7 @@ impl OutputRequest {
     }
 }
 
-/// A node together with a prefix of its projections.
+/// A plan node with its first few projections applied.
 #[derive(Clone, Copy)]
 struct Stage<'a> {
     node: NodeId,
@@ -84,7 +85,8 @@ impl<'a> Layout<'a> {
         Ok(top)
     }
 
-    /// Returns the node's junk columns, unless they stay within a subquery.
+    /// Returns the node's junk columns (row marks or a set operation's flag). The list is empty if a subquery ends at
+    /// the node, because they are not visible outside it.
     fn visible_junk_columns(&self, stage: Stage<'a>) -> Vec<Expr> {
         if stage.projections.iter().any(Projection::ends_subquery) {
             Vec::new()
@@ -176,8 +178,8 @@ impl<'a> Layout<'a> {
         Ok(self.close_line(at, vec![input]))
     }
 
-    /// Adds a node's line, below a Result line if it computes values that the corresponding PostgreSQL node cannot
-    /// compute.
+    /// Adds the EXPLAIN line of a node. If the node computes values that the corresponding PostgreSQL node cannot
+    /// compute, a Result line is added above it.
     fn add_node_with_result(&mut self, node: NodeId, request: OutputRequest) -> PgResult<usize> {
         let plan = self.plan;
         let (kind, own) = (&plan.nodes[node.index()].kind, self.computed_range(node));
@@ -281,7 +283,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Returns all columns of a scan, if its parent selects the ones that it needs.
+    /// Returns all columns of a scanned relation as the scan's output row, if the request allows extra columns.
     fn scanned_row(&self, kind: &NodeKind, request: &OutputRequest) -> Option<Vec<Expr>> {
         let range = kind.scanned_range().filter(|range| accepts_extra_columns(request, *range))?;
         let entry = &self.plan.ranges[range];
@@ -328,7 +330,8 @@ impl<'a> Layout<'a> {
     }
 }
 
-/// Whether a subquery needs a line of its own, because the copies of its values in the row would be too large.
+/// Whether substituting a subquery's `values` for its columns would make the row too large. The subquery then gets its
+/// own EXPLAIN line.
 fn would_grow_too_large(row: &[Expr], range: usize, values: &[Expr]) -> bool {
     let mut uses = ColumnUses::new(range);
     row.iter().for_each(|expr| visit::visit(expr, 0, &mut |node, _| uses.count(node)));

@@ -13,8 +13,8 @@ use redoubt_analyze::visit;
 use redoubt_functions::types;
 use std::collections::HashSet;
 
-/// The maximum number of expression nodes by which expanding a computed column may grow it. A larger one is compared as
-/// a column, not by its expression.
+/// The maximum number of expression nodes that expanding a computed column may add. A column that would grow more is
+/// not expanded, and is compared as a column.
 const MAX_COLUMN_GROWTH_NODES: usize = 1000;
 
 impl Layout<'_> {
@@ -60,7 +60,8 @@ impl Layout<'_> {
         self.supplied_with(node, &self.plan.nodes[node.index()].output, columns)
     }
 
-    /// Like `supplied_by`, but considers only these projections of the node. Columns inside a subquery are not visible.
+    /// Returns the subset of `columns` that a node can supply to its parent if only these projections are applied.
+    /// Columns inside a subquery are not visible.
     pub(super) fn supplied_with(
         &self,
         node: NodeId,
@@ -118,7 +119,7 @@ impl Layout<'_> {
         Some((range, values))
     }
 
-    /// Adds the values that a row lacks.
+    /// Appends to a row those of the `values` that it does not contain yet.
     pub(super) fn extend_row(&self, row: &mut Vec<Expr>, values: impl IntoIterator<Item = Expr>) {
         for value in values {
             if self.find(row, &value).is_none() {

@@ -27,7 +27,7 @@ impl Layout<'_> {
         }
     }
 
-    /// Returns one request for each input of a node.
+    /// Returns, for each input of a node, the output row that the node requests from it.
     pub(super) fn requests(
         &self,
         id: NodeId,
@@ -89,8 +89,8 @@ impl Layout<'_> {
         row
     }
 
-    /// Returns the requests for a join's inputs. Columns are grouped by FROM item: first those that the query level
-    /// returns, then those used in conditions.
+    /// Returns the output rows that a join requests from its inputs. Columns are grouped by FROM item: first those that
+    /// the query level returns, then those used in conditions.
     fn join_requests(&self, id: NodeId, inputs: &[NodeId], request: OutputRequest) -> Vec<OutputRequest> {
         let node = &self.plan.nodes[id.index()];
         let leading = request.leading.unwrap_or_else(|| self.columns_of(&request.row));

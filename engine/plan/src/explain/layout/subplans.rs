@@ -37,7 +37,8 @@ impl Layout<'_> {
         self.add_subplans(0, &[], &mut progress)
     }
 
-    /// Adds the subplans of a tree of lines. `passed` lists the outer columns that this tree itself receives.
+    /// Adds the subplans that are called from the EXPLAIN lines under `root`. `passed` lists the outer columns that
+    /// those lines receive from their caller.
     fn add_subplans(&mut self, root: usize, passed: &[Expr], progress: &mut NumberingState) -> PgResult<()> {
         let (plan, mut calls) = (self.plan, self.subplan_calls(root));
         let mut levels: HashMap<SubPlanId, usize> = HashMap::new();
@@ -67,8 +68,9 @@ impl Layout<'_> {
         Ok(())
     }
 
-    /// Returns the subplans of a tree of lines, each with the line that calls it. Calls in output rows come first,
-    /// because a row may show a value at a different line than its node's.
+    /// Returns the subplans called from the EXPLAIN lines under `root`, each with the line that calls it. Calls in
+    /// output rows come first, because a value may be shown at a different line than that of the node which computes
+    /// it.
     fn subplan_calls(&self, root: usize) -> Vec<(SubPlanId, usize)> {
         let (lines, mut calls) = (root..self.lines[root].end, Vec::new());
         for at in lines.clone().filter(|at| self.computes_output(*at)) {

@@ -219,7 +219,7 @@ impl Explainer<'_> {
         Ok(Property::List(keys.iter().map(|key| printer.key(&key.expr)).collect::<PgResult<_>>()?))
     }
 
-    /// Prints a sort key as the first entry of the output row that has its value, ignoring collations.
+    /// Prints a sort key. It uses the text of the first output row entry that has the same value, ignoring collations.
     fn sort_key(&self, key: &SortKey) -> PgResult<String> {
         self.printer()
             .key(self.layout.find(&self.layout.lines[self.line_index].row, &key.expr).unwrap_or(&key.expr))

@@ -25,7 +25,7 @@ impl Explainer<'_> {
         Ok(("Foreign Scan", title, words))
     }
 
-    /// The properties that follow the filter.
+    /// Returns the EXPLAIN properties of a foreign scan that are shown after its filter.
     pub(super) fn foreign_details(&self, scan: &ForeignScan) -> PgResult<Properties> {
         let mut list = Vec::new();
         match scan.source {

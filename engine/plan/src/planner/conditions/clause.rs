@@ -8,19 +8,20 @@ use redoubt_analyze::query::{Call, CallForm, Expr};
 use redoubt_functions::Oid;
 use std::cell::Cell;
 
-/// One conjunct.
+/// One conjunct of a WHERE or ON condition, with the information that the join search needs about it.
 #[derive(Clone, Debug)]
 pub(crate) struct Clause {
     pub expr: Expr,
-    /// Relations of this query level that it mentions.
+    /// The relations of this query level that the clause refers to.
     pub relids: RelSet,
-    /// Relations that must be joined before it may be tested.
+    /// The relations that must be joined before the clause may be tested.
     pub required: RelSet,
-    /// Relations on each side of a binary operator; empty for other shapes.
+    /// The relations that the left operand of a binary operator refers to. Empty if the clause is not a binary
+    /// operator.
     pub left: RelSet,
     pub right: RelSet,
-    /// Whether the clause is not an outer join's own condition: it came from WHERE or an inner join, or was pushed
-    /// below an outer join.
+    /// Whether the clause filters rows instead of being an outer join's ON condition. This is true if it came from
+    /// WHERE or an inner join, or was pushed below an outer join.
     pub pushed_down: bool,
     /// Whether the clause must wait for a lower outer join before it is tested.
     pub delayed: bool,
@@ -28,13 +29,13 @@ pub(crate) struct Clause {
     pub outer_relids: RelSet,
     /// Whether the clause refers to no relation of this level and contains nothing volatile.
     pub constant: bool,
-    /// For a part of a row security condition, the index of that condition among its table's.
+    /// For a conjunct of a row security condition, the index of that condition among the table's security conditions.
     pub security_level: Option<usize>,
     /// Set if the clause is an equality that can join its two sides.
     pub equality: Option<Equality>,
     /// The equivalence class that the clause was derived from, if any.
     pub class: Option<usize>,
-    /// Selectivity as an inner join's or a restriction's condition, once estimated.
+    /// The clause's selectivity as a restriction or an inner join condition, once it has been estimated.
     pub selectivity: Cell<f64>,
     /// The cost of evaluating the clause, once estimated.
     pub cost: Cell<Option<Cost>>,
@@ -46,7 +47,7 @@ pub(crate) struct Clause {
 #[derive(Clone, Debug)]
 pub(crate) struct Equality {
     pub operator: Oid,
-    /// The types that the operator is declared for.
+    /// The type that the operator's left operand is declared with.
     pub left_type: Oid,
     pub right_type: Oid,
     /// The B-tree families in which the operator is equality. A merge join needs at least one.

@@ -16,7 +16,7 @@ use redoubt_error::{PgError, PgResult, code};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// An item of a join list. The items of a list may be joined in any order that the special joins allow.
+/// An item of a join list. The items of a list may be joined in any order that the outer, semi and anti joins allow.
 #[derive(Debug)]
 pub(crate) enum JoinItem {
     Rel(usize),
@@ -91,7 +91,8 @@ impl LevelPlanner<'_, '_> {
         Ok(scope)
     }
 
-    /// Merges a sub-list into its parent's unless that gets too long for an exhaustive search.
+    /// Appends the items of a join sublist to the parent list. They stay a separate sublist if the result would be too
+    /// long for an exhaustive search.
     fn append_items(&self, into: &mut Vec<JoinItem>, mut items: Vec<JoinItem>, limit: usize) {
         if items.len() <= 1 || into.len() + items.len() <= limit || self.has_hinted_order() {
             into.append(&mut items);
@@ -220,8 +221,8 @@ impl LevelPlanner<'_, '_> {
         Ok(info)
     }
 
-    /// Adds the outside relations that a semi join's conditions refer to, which must be joined first. If its right side
-    /// alone refers to them, the right side cannot be deduplicated by its keys.
+    /// Adds to a semi join's required relations the outside relations that its conditions refer to, because they must
+    /// be joined first. If only the right side refers to them, that side cannot be deduplicated by its keys.
     fn add_lateral(&self, info: &mut SpecialJoin, mentioned: &RelSet) {
         let scope = info.left.union(&info.right);
         let within = |set: &&RelSet| set.overlaps(&info.right);
@@ -254,7 +255,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds the relations of lower outer joins that this join does not commute with.
+    /// Adds to a join's minimum left and right sides the relations of the lower outer joins that it does not commute
+    /// with.
     fn widen_minimum(&self, info: &mut SpecialJoin, mentioned: &RelSet, strict: &RelSet) {
         let semi_or_anti = |join| matches!(join, JoinType::Semi | JoinType::Anti);
         for other in &self.special_joins {
@@ -375,8 +377,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Adds to `required` the lower outer joins that must be performed before a condition over it is tested. Returns
-    /// whether there are any.
+    /// Adds to `required` the relations of the lower outer joins that must be performed before a condition on the
+    /// `required` relations is tested. Returns whether there are any.
     fn outer_join_delay(&mut self, required: &mut RelSet, pushed_down: bool) -> bool {
         let mut delayed = false;
         loop {
@@ -462,7 +464,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// The relations of this level that an expression mentions, in its subqueries too.
+    /// Returns the relations of this query level that an expression refers to, including from within its subqueries.
     pub(crate) fn local_relids(&self, expr: &Expr) -> RelSet {
         let mut set = RelSet::new();
         inspect::each_var(expr, &mut |var| {

@@ -19,7 +19,7 @@ use redoubt_functions::Oid;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-/// Expressions known to be equal.
+/// An equivalence class: a set of expressions that are known to be equal.
 #[derive(Debug)]
 pub(crate) struct EquivalenceClass {
     /// The B-tree families whose equality holds between the members.
@@ -51,7 +51,7 @@ pub(crate) struct EquivalenceMember {
     pub expr: Expr,
     pub relids: RelSet,
     pub constant: bool,
-    /// The type that its operators are declared for, such as `anyenum`.
+    /// The type that the equality operators for this member are declared for, such as `anyenum`.
     pub type_oid: Oid,
 }
 
@@ -85,7 +85,7 @@ impl EquivalenceClass {
         self.members.iter().find(|member| !(member.constant && self.below_outer) && same(&member.expr, expr))
     }
 
-    /// A member computed from these relations alone, for sorting a path by the class.
+    /// Returns a member that can be computed from these relations alone, for sorting a path by the class.
     pub(crate) fn member_within(&self, relids: &RelSet) -> Option<&EquivalenceMember> {
         self.members.iter().find(|member| !member.constant && member.relids.is_subset_of(relids))
     }
@@ -196,8 +196,8 @@ impl LevelPlanner<'_, '_> {
         Ok(true)
     }
 
-    /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can.
-    /// Sorting by it then does not sort by the other members.
+    /// Whether a member can be non-NULL after an outer join has set its columns to NULL, as `coalesce(x, 0)` can. Rows
+    /// sorted by such a member are not necessarily sorted by the other members of its class.
     fn may_stay_non_null(&self, member: &EquivalenceMember) -> bool {
         let is_local = |leaf: &Expr| matches!(leaf, Expr::Var(var) if self.locals.contains(var.rt));
         !member.constant && !crate::planner::inspect::yields_null(&member.expr, &is_local)
@@ -295,7 +295,7 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// The clauses that a join of two disjoint sets of relations must test because of the classes.
+    /// Returns the clauses that the equivalence classes imply for a join of two disjoint sets of relations.
     pub(crate) fn implied_join_clauses(
         &mut self,
         outer: &RelSet,
@@ -386,7 +386,7 @@ impl LevelPlanner<'_, '_> {
         Ok(best.map(|(_, pair)| pair).or_else(|| Some((*outers.first()?, *inners.first()?))))
     }
 
-    /// The equality operator between two members.
+    /// Returns the equality operator between two members of an equivalence class, if there is one.
     fn class_operator(&self, class: usize, left: usize, right: usize) -> PgResult<Option<Oid>> {
         let info = &self.classes[class];
         let (left, right) = (info.members[left].type_oid, info.members[right].type_oid);
@@ -438,7 +438,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Some(clause))
     }
 
-    /// An operator call between two expressions of the operator's types.
+    /// Builds a call of an operator on two expressions of its operand types.
     pub(crate) fn operator_expr(
         &self,
         operator: Oid,

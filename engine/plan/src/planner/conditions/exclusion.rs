@@ -27,9 +27,10 @@ const EQUAL: u8 = 3;
 
 /// The maximum length of an array whose elements are examined individually.
 const MAX_ELEMENTS: usize = 100;
-/// The maximum number of ORs that are expanded in combination.
+/// The maximum number of ORs whose arms are combined with each other in one proof.
 const MAX_DEPTH: usize = 3;
-/// With more ORs than this, each is expanded separately, because the combinations grow with the cube of their number.
+/// The maximum number of ORs in a query for which combinations of arms are tried. With more, each OR is expanded
+/// separately, because the combinations grow with the cube of their number.
 const MAX_COMBINED: usize = 4;
 /// The maximum number of conditions that are checked for contradictions with all others.
 const MAX_COMPARED: usize = 16;
@@ -109,8 +110,8 @@ impl LevelPlanner<'_, '_> {
         self.conditions_contradict(&known, &wanted, 0, MAX_DEPTH)
     }
 
-    /// Whether a constraint that rows once passed must still be true for them. `expires > now()`, for example, need not
-    /// be.
+    /// Whether a constraint is certain to still be true for the stored rows that once passed it. For example,
+    /// `expires > now()` is not.
     fn holds_for_stored_rows(&self, constraint: &Expr) -> bool {
         let is_exact =
             |var: &Var| matches!(contains_loose_domain(self.builder.ctx.env, var.type_oid), Ok(false));
@@ -352,8 +353,8 @@ fn limits_values(constraint: &Expr, condition: &Expr) -> bool {
         && visit::any(constraint, &mut |node, _| matches!(node, Expr::Var(var) if is_read(var.attno)))
 }
 
-/// Whether no x is both `x one a` and `x other b`, where `order` is how a compares with b. Strategies are
-/// 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+/// Whether two comparisons of the same value with constants `a` and `b` cannot both be true. `one` and `other` are
+/// their B-tree strategies (1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`), and `order` is how `a` compares with `b`.
 fn strategies_exclude(one: u8, other: u8, order: Ordering) -> bool {
     match (one, other) {
         (1, 3..=5) | (2, 5) | (3, 5) => order.is_le(),

@@ -17,7 +17,7 @@ use redoubt_functions::Datum;
 use redoubt_functions::collation::{self, ValueOrder};
 use std::cmp::Ordering;
 
-/// A longer OR is not used in proofs, because the effort grows quadratically.
+/// The maximum number of arms of an OR that is used in proofs. The effort grows quadratically with the arms.
 const MAX_ARMS: usize = 16;
 
 impl LevelPlanner<'_, '_> {
@@ -72,7 +72,8 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// `x < 3` implies `x < 5`, `x = 4` implies `x > 2`, and so on, within one B-tree family.
+    /// Whether one comparison with a constant implies another within a B-tree family. For example, `x < 3` implies `x <
+    /// 5`, and `x = 4` implies `x > 2`.
     fn comparison_implies(&self, condition: &Expr, predicate: &Expr) -> PgResult<bool> {
         let (Some(known), Some(wanted)) = (self.as_comparison(condition)?, self.as_comparison(predicate)?)
         else {
@@ -179,8 +180,9 @@ pub(crate) fn order_of_datums(order: ValueOrder, a: &Datum, b: &Datum) -> Option
     alike.then(|| order.compare(a, b))
 }
 
-/// Whether `x known a` implies `x wanted b`, where `order` is how a compares with b. Strategies are
-/// 1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`.
+/// Whether a comparison of a value with the constant `a` implies a comparison of it with the constant `b`. `known` and
+/// `wanted` are their B-tree strategies (1 `<`, 2 `<=`, 3 `=`, 4 `>=`, 5 `>`), and `order` is how `a` compares with
+/// `b`.
 fn strategy_implies(known: u8, wanted: u8, order: Ordering) -> bool {
     match (known, wanted) {
         (1..=3, 2) | (1, 1) => order.is_le(),
@@ -192,7 +194,7 @@ fn strategy_implies(known: u8, wanted: u8, order: Ordering) -> bool {
     }
 }
 
-/// `x IS NOT NULL` follows from a condition that is not true for a NULL x.
+/// Whether the predicate is `x IS NOT NULL`, and the condition cannot be true if `x` is NULL.
 fn implies_not_null(condition: &Expr, predicate: &Expr) -> bool {
     let Expr::IsNull { arg, negated: true, row: false } = predicate else { return false };
     let Expr::Var(wanted) = strip_relabel(arg) else { return false };

@@ -13,11 +13,12 @@ use redoubt_analyze::query::{Expr, Query};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// A condition with a higher selectivity removes too few rows to be worth testing twice.
+/// The highest selectivity at which a restriction extracted from an OR is used. Above it, the restriction removes too
+/// few rows to be worth testing twice.
 const MAX_SELECTIVITY: f64 = 0.9;
 
 impl LevelPlanner<'_, '_> {
-    /// The ORs among a relation's join conditions, each with what it implies for the relation.
+    /// Returns the ORs among a relation's join conditions, each with the restriction that it implies for the relation.
     fn implied_by_ors(&self, base: &BaseRel) -> Vec<(Rc<Clause>, Expr)> {
         let movable = base.join_clauses.iter().filter(|clause| clause.pushed_down && !clause.delayed);
         let ors = movable.filter(|clause| {

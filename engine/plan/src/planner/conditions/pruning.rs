@@ -66,8 +66,8 @@ impl Builder<'_> {
         Ok(leaves)
     }
 
-    /// Returns how many of a partitioned table's `scans` run for one outer row. If the join conditions fix the key,
-    /// only those of one partition do.
+    /// Returns how many of a partitioned table's `scans` run for one outer row. If the join conditions determine the
+    /// partition key, only the scans of one partition run.
     pub(crate) fn scans_per_outer_row(
         &self,
         item: usize,
@@ -332,7 +332,8 @@ impl<'f, 'c> KeyTestFinder<'f, 'c> {
     }
 }
 
-/// The maximum number of operands searched for one to share, so that a long OR does not take quadratic time.
+/// The maximum number of earlier operands that are searched for an equal one to reuse, so that a long OR does not take
+/// quadratic time.
 const SHARED_OPERANDS: usize = 32;
 /// `pg_opfamily.oid` of `bool_ops`.
 const BOOL_BTREE_FAMILY: Oid = 424;

@@ -17,7 +17,7 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 use std::rc::Rc;
 
-/// A leakproof condition is tested before the security conditions if it costs less than this many operator calls.
+/// The cost, in operator calls, below which a leakproof condition is tested before the row security conditions.
 const CHEAP_OPERATORS: f64 = 10.0;
 
 impl LevelPlanner<'_, '_> {
@@ -59,7 +59,8 @@ impl Builder<'_> {
         }
     }
 
-    /// Calls [`properties::is_leakproof`], using this catalog to find out which domains have constraints.
+    /// Whether an expression is leakproof according to [`properties::is_leakproof`]. The planner's catalog is used to
+    /// find out which domains have constraints.
     pub(crate) fn is_leakproof(&self, expr: &Expr) -> bool {
         properties::is_leakproof(expr, &|type_oid| {
             matches!(self.ctx.catalog.has_constraints(type_oid), Ok(false))
@@ -116,7 +117,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Rewrites a condition on the statement's target to read a row of the node's table from the slots `first`.
+    /// Rewrites a condition on the statement's target table so that it reads a row of the node's table, which is stored
+    /// in the slots `first`.
     fn map_to_row_slots(
         &mut self,
         condition: &mut Expr,

@@ -12,7 +12,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Oid, builtin_type, types};
 use std::rc::Rc;
 
-/// Bytes of a page, and of its header, line pointer and tuple header as PostgreSQL counts them.
+/// The size of a page in bytes, as PostgreSQL's cost formulas count it.
 pub(crate) const PAGE_BYTES: f64 = 8192.0;
 const PAGE_HEADER_BYTES: f64 = 24.0;
 const TUPLE_OVERHEAD_BYTES: i32 = 24 + 4;
@@ -79,7 +79,7 @@ fn rows_bytes(rows: f64, width: i32) -> f64 {
     rows * (align(width) + align(23))
 }
 
-/// Pages that spilled rows take.
+/// Returns the number of pages that these rows take when they spill to disk.
 pub(crate) fn spill_pages(rows: f64, width: i32) -> f64 {
     (rows_bytes(rows, width) / PAGE_BYTES).ceil()
 }
@@ -232,7 +232,8 @@ impl Builder<'_> {
 
     /// The average width of a value in bytes. It comes from ANALYZE for a table column, and otherwise from the type.
     pub(crate) fn value_width(&self, value: &Expr) -> PgResult<i32> {
-        /// The limit on a width. Imported statistics may contain any number, and widths are added up.
+        /// The upper limit for a value's estimated width. It prevents overflow when widths are added up, since imported
+        /// statistics may contain any number.
         const MAX_BYTES: i32 = 1 << 16;
         if let Expr::Var(var) = crate::planner::conditions::equivalence::strip_relabel(value)
             && var.attno > 0
@@ -246,7 +247,7 @@ impl Builder<'_> {
         Ok(type_width(value.ty()))
     }
 
-    /// Per-row cost of one node in operator units.
+    /// Returns the cost of one expression node without its children, in units of `cpu_operator_cost`.
     fn node_cost(&self, node: &Expr) -> PgResult<Cost> {
         let per_row = |units: f64| Cost { startup: 0.0, total: units };
         Ok(match node {

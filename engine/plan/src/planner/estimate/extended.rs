@@ -67,8 +67,8 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// Adds the keys that represent a grouping expression: the expression itself if it has statistics, otherwise its
-    /// columns.
+    /// Adds to `keys` the expressions by which the number of groups is estimated for a grouping expression: the
+    /// expression itself if it has statistics, otherwise its columns.
     pub(crate) fn add_group_keys(&self, expr: &Expr, keys: &mut Vec<(usize, Expr)>) -> PgResult<()> {
         let is_known = !matches!(expr, Expr::Var(_)) && self.expression_stat_data(expr)?.is_some();
         inspect::each_var(expr, &mut |var| {
@@ -149,8 +149,8 @@ impl LevelPlanner<'_, '_> {
         Ok(correct_with_mcv(object, independent, &self.mcv_matches(object, conditions)?))
     }
 
-    /// Estimates an OR from the list of most common combinations. Each condition adds its rows, minus those shared with
-    /// the earlier conditions.
+    /// Estimates the selectivity of an OR from the multi-column MCV list. Each arm adds its matching rows, minus those
+    /// that an earlier arm matched.
     fn mcv_or_selectivity(&self, object: &ExtendedStats, conditions: &[&Expr]) -> PgResult<f64> {
         let (mut share, mut independent) = (0.0_f64, 0.0_f64);
         let mut counted = vec![false; object.most_common.len()];
@@ -178,8 +178,8 @@ impl LevelPlanner<'_, '_> {
         Ok(matches)
     }
 
-    /// Whether a condition is true for one combination of values. Only built-in code runs, and its errors are
-    /// suppressed, because the user may not be allowed to see the values.
+    /// Whether a condition is true for one combination of values from an MCV list. Only built-in code runs, and its
+    /// errors are suppressed, because the user may not be allowed to see the values.
     fn holds_for(&self, object: &ExtendedStats, values: &[Datum], condition: &Expr) -> PgResult<bool> {
         let mut condition = condition.clone();
         visit::rewrite(&mut condition, 0, &mut |node, _| {
@@ -291,7 +291,8 @@ fn best_mcv_object<'o>(objects: &'o [ExtendedStats], conditions: &[&Expr]) -> Op
         .min_by_key(|object| (Reverse(tested(object)), object.keys.len()))
 }
 
-/// Returns the keys that a condition tests, if it otherwise contains only constants and built-in comparisons.
+/// Returns the keys of a statistics object that a condition tests. Returns `None` if the condition contains anything
+/// but those keys, constants and built-in comparisons.
 fn tested_keys(object: &ExtendedStats, expr: &Expr) -> Option<KeyMask> {
     if let Some(at) = key_index(object, expr) {
         return Some(1 << at);

@@ -13,7 +13,7 @@ use std::rc::Rc;
 /// CPU cost of visiting an index page, in operators (PostgreSQL's `DEFAULT_PAGE_CPU_MULTIPLIER`).
 const PAGE_OPERATORS: f64 = 50.0;
 
-/// An index's part of a scan's cost.
+/// The part of an index scan's cost that is spent in the index, with the index's selectivity and correlation.
 pub(crate) struct IndexCost {
     pub startup: f64,
     pub total: f64,
@@ -245,7 +245,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Like [`LevelPlanner::boundary_conditions`], for an index that searches by all its conditions at once.
+/// Returns the search conditions and the number of searches for an index that searches by all its conditions at once.
+/// [`LevelPlanner::boundary_conditions`] does the same for a B-tree.
 fn all_search_conditions(conditions: &[IndexClause]) -> (Vec<&IndexClause>, f64) {
     let lists = conditions.iter().filter_map(|condition| match &condition.test {
         IndexClauseTest::AnyOf { array, .. } => Some(element_count(array).max(1.0)),
@@ -258,7 +259,7 @@ fn element_count(array: &Expr) -> f64 {
     super::cost::array_length(array)
 }
 
-/// How many leading columns have an equality.
+/// Returns the number of leading index columns that have an equality condition.
 fn equality_columns(bounds: &[&IndexClause]) -> usize {
     let mut columns: Vec<usize> = bounds
         .iter()

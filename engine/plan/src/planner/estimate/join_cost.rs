@@ -89,7 +89,7 @@ fn hash_table_size(settings: &PlannerSettings, rows: f64, width: i32) -> (f64, f
     }
 }
 
-/// The inputs of the hash join cost formula, in addition to [`JoinCosting`].
+/// The inputs of the hash join cost formula, in addition to [`JoinCostInputs`].
 pub(crate) struct HashCosting {
     pub keys: f64,
     /// Cost of comparing the keys of one candidate pair.
@@ -139,7 +139,7 @@ pub(crate) fn hash_join(costing: &JoinCosting<'_>, hash: &HashCosting, outer: &P
     Cost { startup, total: startup + run }
 }
 
-/// The inputs of the merge join cost formula, in addition to [`JoinCosting`].
+/// The inputs of the merge join cost formula, in addition to [`JoinCostInputs`].
 pub(crate) struct MergeCosting {
     pub sort_outer: bool,
     pub sort_inner: bool,
@@ -193,7 +193,7 @@ pub(crate) fn merge_join(
     (Cost { startup, total: startup + run }, material)
 }
 
-/// Whether the corresponding PostgreSQL node supports mark and restore.
+/// Whether the PostgreSQL node that corresponds to a path supports mark and restore.
 fn supports_marks(path: &Path) -> bool {
     use crate::planner::path::PathKind;
     matches!(path.kind, PathKind::IndexScan { .. } | PathKind::Material(_) | PathKind::Sort { .. })

@@ -57,8 +57,9 @@ impl LevelPlanner<'_, '_> {
         Ok(clamp_rows(rows))
     }
 
-    /// For each multi-column unique key that one table of `other` is joined to, returns the matches per row if the
-    /// columns were independent. They seldom are, so one match is the better estimate.
+    /// For each multi-column unique key in `keyed` that is joined to one table of `other`, returns the number of
+    /// matches per row that independent key columns would give. Key columns are seldom independent, so one match per
+    /// row is the better estimate.
     fn matches_by_keys(&self, clauses: &[Rc<Clause>], keyed: &RelSet, other: &RelSet) -> PgResult<Vec<f64>> {
         let mut matches = Vec::new();
         if clauses.len() < 2 {
@@ -84,7 +85,7 @@ impl LevelPlanner<'_, '_> {
         Ok(matches)
     }
 
-    /// Whether a clause equates a column that satisfies the predicate with something else.
+    /// Whether a clause is an equality with a column that satisfies `is_such` on one side.
     fn equates_column(&self, clause: &Clause, is_such: impl Fn(&Var) -> bool) -> bool {
         let is_column = |expr: &Expr| matches!(strip_relabel(expr), Expr::Var(var) if is_such(var));
         match (clause.class, clause.equality.as_ref().and(clause.sides())) {

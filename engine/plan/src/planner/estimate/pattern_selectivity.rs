@@ -7,7 +7,7 @@ use redoubt_analyze::query::Call;
 use redoubt_error::{PgResult, propagate_transient};
 use redoubt_functions::{CallContext, Datum};
 
-/// A histogram with this many bounds is a large enough sample to be trusted fully.
+/// The number of bounds from which a histogram is a large enough sample to be used without the default selectivity.
 const TRUSTED_BOUNDS: f64 = 100.0;
 /// The minimum selectivity, for a pattern that matches none of the histogram bounds.
 const MIN_SELECTIVITY: f64 = 0.0001;

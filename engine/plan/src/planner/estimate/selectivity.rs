@@ -41,7 +41,7 @@ pub(crate) struct ColumnStatData {
     pub stats: Option<Arc<ColumnStats>>,
     /// The number of rows of the column's relation.
     pub tuples: f64,
-    /// Whether the column is unique on its own.
+    /// Whether this column alone is a unique key.
     pub unique: bool,
     pub type_oid: Oid,
     pub is_bool: bool,
@@ -349,8 +349,8 @@ impl LevelPlanner<'_, '_> {
         Ok(found)
     }
 
-    /// Returns statistics for a column of UNION ALL. Its values are assumed to repeat as they do in the largest branch,
-    /// but the values themselves are unknown.
+    /// Returns statistics for a column of UNION ALL. The number of duplicates is estimated from the largest branch. The
+    /// actual values are treated as unknown.
     fn union_statistics(&self, union: &Path, attno: i16) -> PgResult<Option<Arc<ColumnStats>>> {
         let PathKind::Append { children, .. } = &union.kind else { return Ok(None) };
         let largest = children.iter().max_by(|a, b| a.rows.total_cmp(&b.rows));
@@ -380,7 +380,7 @@ impl LevelPlanner<'_, '_> {
         }))
     }
 
-    /// Statistics of a plain column of this level.
+    /// Returns the statistics of an expression that is a plain column of this query level.
     pub(crate) fn column_stat_data(&self, expr: &Expr) -> PgResult<Option<ColumnStatData>> {
         let expr = if let Expr::Placeholder { value, .. } = expr { value } else { expr };
         let Expr::Var(var) = strip_casts(expr) else { return self.expression_stat_data(expr) };

@@ -327,7 +327,8 @@ impl LevelPlanner<'_, '_> {
         Ok(paths)
     }
 
-    /// Adds a path to a list with `add_path`. Startup cost counts if this level does not fetch all rows.
+    /// Adds a path to a list unless another path dominates it. Startup cost is considered if this level does not fetch
+    /// all rows.
     pub(crate) fn add_path(&self, paths: &mut Vec<Rc<Path>>, path: Path) {
         path::add_path(paths, Rc::new(path), self.tuple_fraction > 0.0);
     }
@@ -353,7 +354,7 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// A scan that yields the relation's tuples at a fixed cost each.
+    /// Builds a scan path that returns the relation's tuples at a fixed cost each.
     fn simple_scan(
         &self,
         range: usize,

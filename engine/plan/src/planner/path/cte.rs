@@ -27,9 +27,10 @@ impl Builder<'_> {
         self.plan_level_for(query, demand)
     }
 
-    /// Returns the number of the CTE plan that a reference to a WITH query reads. Rewrites change only the reference's
-    /// `inputs`, not the definition. In them an outer column may have become a grouping key, or a column of the row
-    /// being written.
+    /// Returns the number of the CTE plan that a reference to a WITH query reads, and plans it if necessary. `inputs`
+    /// are the expressions that this reference supplies for the query's outer columns. They can differ between
+    /// references, because a rewrite may have replaced an outer column by a grouping key or by a column of the row
+    /// being written. Rewrites do not change the definition itself.
     pub(crate) fn cte_plan_for(&mut self, number: usize, inputs: Vec<Expr>) -> PgResult<usize> {
         if inputs.is_empty() || self.ctes[number].changes_data() {
             return self.plan_cte(number).map(|()| number);
@@ -67,8 +68,8 @@ impl Builder<'_> {
         self.plan_cte_variant(number, number, cte)
     }
 
-    /// Plans a WITH query as the CTE plan `store`. All plans of a recursive query use the working table of its
-    /// `number`.
+    /// Plans a WITH query, and stores the result as CTE plan number `store`. All plans of a recursive query use the
+    /// working table that belongs to `number`.
     fn plan_cte_variant(&mut self, number: usize, store: usize, cte: Cte) -> PgResult<()> {
         let query = *cte.query;
         let command = query.command;

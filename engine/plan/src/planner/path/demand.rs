@@ -17,10 +17,10 @@ use redoubt_analyze::query::{Expr, Query, SortGroup, TargetEntry};
 use redoubt_analyze::{properties, visit};
 use redoubt_error::PgResult;
 
-/// How the rows of a query level will be read.
+/// The row count and sort order that an enclosing query requests from a query level. Neither is binding.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Demand {
-    /// The rows that will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
+    /// How many rows will be fetched: 0 for all, a fraction if below 1, or a count if 1 or more.
     pub fraction: f64,
     /// The range-table entry of this level in the enclosing query.
     pub range: usize,
@@ -31,8 +31,8 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// Returns this demand, without its order if that would change which rows the query's LIMIT selects or their side
-    /// effects.
+    /// Returns the part of this request that a query can follow. The order is dropped if following it would change
+    /// which rows the query's LIMIT selects, or their side effects.
     pub(crate) fn applicable_to(&self, query: &mut Query) -> Demand {
         let is_cut = query.limit_count.is_some() || query.limit_offset.is_some();
         if self.order.is_empty() || is_cut || inspect::may_have_effects(query) {
@@ -43,8 +43,8 @@ impl Demand {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns this level's demand on the subquery of a base relation. The relation's conditions must already be pushed
-    /// down.
+    /// Returns the row count and order that this level requests from the subquery of a base relation. The relation's
+    /// conditions must already be pushed down.
     pub(crate) fn demand_on(&self, base: &BaseRel, subquery: &Query) -> PgResult<Demand> {
         let (fraction, order) = match &self.min_max_aggs[..] {
             [only] => (1.0, std::slice::from_ref(&only.key)),
@@ -115,7 +115,8 @@ impl LevelPlanner<'_, '_> {
         wanted.map(|wanted| PathKey { class: wanted.class, ..*key })
     }
 
-    /// Whether no join and no set-returning target can remove a row that a scan returns.
+    /// Whether every row that a scan returns reaches the output, because there is no join and no set-returning target
+    /// that could remove it.
     fn keeps_scanned_rows(&self) -> bool {
         self.from.len() == 1 && !self.query.has_target_srfs
     }

@@ -40,8 +40,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Without grouping keys, copies the parts of HAVING that have no aggregate into WHERE. They have the same value
-    /// for all rows, and the copy can avoid reading any.
+    /// Copies the conjuncts of HAVING that have no aggregate into WHERE, if the query has no grouping keys. They have
+    /// the same value for all rows, so a false copy avoids reading any row.
     pub(super) fn copy_having_to_where(&mut self) {
         let is_wanted = self.query.group_by.is_empty() && self.builder.is_enabled(Rewrite::EmptyRelations);
         let Some(having) = self.query.having.as_ref().filter(|_| is_wanted) else { return };

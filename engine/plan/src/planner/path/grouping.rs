@@ -66,7 +66,7 @@ impl LevelPlanner<'_, '_> {
         Ok(result)
     }
 
-    /// GROUP BY without duplicates, in ORDER BY's order as far as that is possible
+    /// Returns the GROUP BY keys without duplicates, reordered to match ORDER BY as far as possible
     /// (`preprocess_groupclause`).
     fn group_clause(&self) -> Vec<SortGroup> {
         let group_by = &self.query.group_by;
@@ -307,7 +307,7 @@ impl LevelPlanner<'_, '_> {
         Ok(Path { order, ..self.grouped_path(kind, sub, spec, cost)? })
     }
 
-    /// The groups of `sub` that pass HAVING, in no order. `cost` is that of all groups.
+    /// Builds an unordered path for the groups of `sub` that pass HAVING. `cost` is the cost of producing all groups.
     pub(super) fn grouped_path(
         &self,
         kind: PathKind,
@@ -461,8 +461,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a grouping key's value may replace an expression. A subquery shares only columns with its outer query, so
-/// its `random()` or `$1` does not match a key that looks the same.
+/// Whether an expression may be replaced by the value of a grouping key. Inside a subquery only columns match, because
+/// a `random()` or `$1` there is not the same value as a key that looks the same.
 fn matches_group_key(key: &Expr, expr: &Expr, depth: usize) -> bool {
     key == expr
         && (depth == 0

@@ -17,7 +17,7 @@ use redoubt_error::PgResult;
 use redoubt_functions::{Datum, Oid};
 use std::rc::Rc;
 
-/// One way to compute all grouping sets.
+/// One way to compute all grouping sets, by dividing them into sorted passes and hash tables.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupingPasses {
     pub sorted: Vec<Chain>,
@@ -40,7 +40,8 @@ impl GroupingPasses {
         Ok(GroupingPasses { sorted, hashed, sort_operators })
     }
 
-    /// Returns a copy with the chosen chains hashed. Empty sets need neither a hash table nor an order.
+    /// Returns a copy in which the chosen chains of nested grouping sets are hashed instead of sorted. Empty sets need
+    /// neither a hash table nor an order.
     fn with_hashed_chains(&self, chosen: impl Iterator<Item = usize>) -> GroupingPasses {
         let mut passes = self.clone();
         for at in chosen {
@@ -68,7 +69,7 @@ impl GroupingPasses {
     }
 }
 
-/// Returns the input order that saves the grouping a sort.
+/// Returns the input order with which the grouping does not need its first sort.
 pub(super) fn input_order(query: &Query) -> PgResult<Vec<SortGroup>> {
     Ok(match query.grouping_sets {
         Some(_) => group_keys_at(query, GroupingPasses::all_sorted(query)?.first_keys()),
@@ -141,7 +142,7 @@ impl LevelPlanner<'_, '_> {
         if settings.enable_sort { memory_bytes / group_bytes } else { f64::INFINITY }
     }
 
-    /// The chains that may be hashed, each with its number of groups.
+    /// Returns the chains of nested grouping sets that may be hashed, each with its number of groups.
     fn hashable_chains(
         &self,
         passes: &GroupingPasses,
@@ -187,8 +188,8 @@ impl LevelPlanner<'_, '_> {
         Ok(Cost { startup: startup + penalty, total: total + penalty })
     }
 
-    /// Returns the output order of the grouping. A single sorted chain emits each total after its groups, which matches
-    /// the order of its keys as long as they sort NULLs last.
+    /// Returns the output order of a grouping with grouping sets. If they form a single sorted chain, each subtotal
+    /// follows its groups. That matches the order of the keys as long as they sort NULLs last.
     fn passes_order(&mut self, spec: &AggregateSpec) -> PgResult<Vec<PathKey>> {
         let mut order = Vec::new();
         let ([chain], []) = (&spec.passes.sorted[..], &spec.passes.hashed[..]) else { return Ok(order) };
@@ -204,7 +205,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Selects as many chains as fit in the given number of groups. Each saves one sort, so the smallest are chosen.
+/// Selects the chains of nested grouping sets to hash, as many as fit in `room` groups. Each hashed chain saves one
+/// sort, so the smallest are chosen first.
 fn chains_that_fit(mut chains: Vec<(usize, f64)>, mut room: f64) -> Vec<usize> {
     chains.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut taken = Vec::from_iter(chains.into_iter().map_while(|(at, groups)| {

@@ -11,7 +11,7 @@ use redoubt_functions::{Datum, types};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// Strategy numbers of B-tree operator families.
+/// The strategy number of `<` in B-tree operator families.
 const LESS: u8 = 1;
 const AT_MOST: u8 = 2;
 const EQUAL: u8 = 3;
@@ -123,7 +123,8 @@ fn like_prefix(pattern: &str) -> (String, bool) {
     (prefix, true)
 }
 
-/// As [`like_prefix`], for `^abc...` and for `^(abc...)$`, which psql sends.
+/// Returns the fixed prefix of a regular expression, and whether the pattern matches only that prefix. It recognizes
+/// `^abc...`, and `^(abc...)$`, which psql sends.
 fn regex_prefix(pattern: &str) -> (String, bool) {
     let grouped = pattern
         .strip_prefix("^(")

@@ -69,7 +69,7 @@ impl LevelPlanner<'_, '_> {
         self.implies(&conditions, &predicate)
     }
 
-    /// The clauses that the index can test, by column.
+    /// Returns the clauses that the index can evaluate, ordered by index column.
     pub(crate) fn match_clauses(
         &self,
         range: usize,
@@ -210,8 +210,8 @@ impl LevelPlanner<'_, '_> {
         .cloned()
     }
 
-    /// Clauses that join the table with others and that the index can test, those that follow from
-    /// equivalence classes included.
+    /// Returns the join clauses of a table that the index can evaluate, including those that follow from equivalence
+    /// classes.
     pub(crate) fn joining_clauses(&mut self, range: usize, index: &IndexInfo) -> PgResult<Vec<IndexClause>> {
         let joins: Vec<Rc<Clause>> = self.movable_joins(range).collect();
         let mut found = self.match_clauses(range, index, &joins)?;
@@ -506,7 +506,7 @@ impl LevelPlanner<'_, '_> {
         Ok(order)
     }
 
-    /// The part of an order that the query can use: for its own order, or for merging.
+    /// Returns the prefix of a sort order that is useful for the query's requested order or for a merge join.
     fn useful_order(&self, order: &[PathKey]) -> Vec<PathKey> {
         let wanted = order.iter().zip(&self.query_order).take_while(|(have, want)| have == want).count();
         let helps = wanted == self.query_order.len() || self.builder.ctx.settings.enable_incremental_sort;

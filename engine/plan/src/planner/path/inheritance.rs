@@ -260,7 +260,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether the tables are range partitions by this key alone. They are listed in the order of their bounds.
+    /// Whether the `live` tables are partitions of a table that is range-partitioned by this key alone. They are listed
+    /// in the order of their bounds.
     fn are_disjoint_by(&self, range: usize, live: &[usize], key: &PathKey) -> PgResult<bool> {
         let (RangeKind::Relation { relid, relkind: 'p', desc }, 2..) =
             (&self.builder.ranges[range].kind, live.len())

@@ -33,8 +33,8 @@ struct JoinPair<'s> {
     inner_paths: Vec<Rc<Path>>,
     /// The relations outside the join that the two inputs refer to laterally.
     outside_lateral: RelSet,
-    /// For a full join, the relations that its inputs refer to laterally. It cannot use a nested loop, so its hash or
-    /// merge join is repeated for each of their rows.
+    /// For a full join, the relations that its inputs refer to laterally. A full join cannot be a nested loop, so its
+    /// hash or merge join is repeated for each row of those relations.
     lateral: RelSet,
     /// Conditions tested while matching.
     clauses: Vec<Rc<Clause>>,
@@ -74,7 +74,8 @@ impl LevelPlanner<'_, '_> {
         self.add_partitionwise_join([left, right], legal, &clauses)
     }
 
-    /// Adds the join paths of two sets, trying each as the outer side. For a special join, `right` is its right side.
+    /// Adds the join paths of two sets of relations, trying each as the outer side. For an outer, semi or anti join,
+    /// `right` is its right side.
     pub(crate) fn add_both_ways(
         &mut self,
         left: &RelSet,
@@ -112,7 +113,7 @@ impl LevelPlanner<'_, '_> {
         special: &SpecialJoin,
         clauses: &[Rc<Clause>],
     ) -> PgResult<()> {
-        /// A sample can miss the number of distinct values by this factor.
+        /// The factor by which a number of distinct values that was estimated from a sample may be wrong.
         const DISTINCT_ERROR: f64 = 10.0;
         let is_direct = special.min_left.is_subset_of(left) && special.min_right.is_subset_of(right);
         if is_direct {
@@ -134,7 +135,7 @@ impl LevelPlanner<'_, '_> {
         self.add_pair_of(right, left, JoinType::Inner, clauses, unique, left_paths)
     }
 
-    /// The right side of a semi join without duplicates (`create_unique_path`).
+    /// Returns a path for the right side of a semi join with duplicates removed (`create_unique_path`).
     fn unique_path(&mut self, right: &RelSet, special: &SpecialJoin) -> PgResult<Option<Rc<Path>>> {
         let Some(keys) = &special.semi_keys else { return Ok(None) };
         let Some(sub) = path::cheapest_total(&self.join_rels[right].paths).cloned() else { return Ok(None) };

@@ -1,6 +1,6 @@
 //! The join search: dynamic programming over sets of relations.
 //!
-//! After `standard_join_search`, `join_search_one_level` and `join_is_legal` (PostgreSQL's
+//! This follows `standard_join_search`, `join_search_one_level` and `join_is_legal` (PostgreSQL's
 //! src/backend/optimizer/path/allpaths.c and joinrels.c).
 
 use crate::join::JoinType;
@@ -13,14 +13,14 @@ use redoubt_error::{PgError, PgResult, code};
 use std::collections::HashSet;
 use std::rc::Rc;
 
-/// From this many relations on, the search is greedy instead of exhaustive (`geqo_threshold`).
+/// The number of relations from which the join search is greedy instead of exhaustive (`geqo_threshold`).
 const GREEDY_MIN: usize = 12;
 
-/// How a join of two sets may be done.
+/// Describes a legal join of two sets of relations: its kind, and which set is on which side.
 pub(crate) struct LegalJoin {
     /// The outer, semi or anti join that is performed, or `None` for an inner join.
     pub special: Option<SpecialJoin>,
-    /// Whether the first set is the right side of the special join.
+    /// Whether the first set of relations is the right side of the outer, semi or anti join.
     pub reversed: bool,
 }
 
@@ -211,8 +211,8 @@ impl LevelPlanner<'_, '_> {
         Ok(by_clause || by_class || self.has_join_order_restriction(left, right))
     }
 
-    /// Whether joining these two is needed to get a special join or lateral reference done
-    /// (`have_join_order_restriction`).
+    /// Whether two sets of relations must be joined in order to perform an outer, semi or anti join, or to satisfy a
+    /// lateral reference (`have_join_order_restriction`).
     fn has_join_order_restriction(&self, left: &RelSet, right: &RelSet) -> bool {
         if self.lateral_of(left).overlaps(right) || self.lateral_of(right).overlaps(left) {
             return true;
@@ -232,7 +232,8 @@ impl LevelPlanner<'_, '_> {
             && !self.has_legal_clause_join(right)
     }
 
-    /// Whether a clause allows a legal join of the set with some other relation. If so, no join needs to be forced.
+    /// Whether some join clause allows a legal join of this set of relations with another relation. If so, no join
+    /// without a clause needs to be forced.
     fn has_legal_clause_join(&self, set: &RelSet) -> bool {
         self.from.iter().filter(|&range| !set.contains(range)).any(|range| {
             let other = RelSet::single(range);
@@ -322,8 +323,9 @@ impl LevelPlanner<'_, '_> {
         })
     }
 
-    /// Whether a set has a lateral reference to a relation that can only be joined to it as the inner side of a special
-    /// join, so that the referenced row is never available first.
+    /// Whether a set of relations has a lateral reference that cannot be satisfied. This happens if the referenced
+    /// relation can only be joined to the set as the inner side of an outer, semi or anti join, so that its row is
+    /// never available first.
     fn waits_for_inner_side(&self, set: &RelSet) -> bool {
         let lateral = self.lateral_of(set);
         let mut reached = set.clone();

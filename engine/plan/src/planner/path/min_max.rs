@@ -17,7 +17,7 @@ use redoubt_analyze::query::*;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// Strategy numbers of `<` and `>`.
+/// The strategy number of `<` in B-tree operator families.
 const LESS: u8 = 1;
 const GREATER: u8 = 5;
 
@@ -178,8 +178,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Whether a branch reads anything other than tables. Pulling that up may replace a column by an expression that can
-/// fail.
+/// Whether a branch of a UNION ALL reads anything other than tables. Pulling up such a FROM item may replace a column
+/// by an expression that can fail.
 fn has_nested_subqueries(union: &Query) -> bool {
     let is_table = |entry: &RangeTblEntry| matches!(entry.kind, RteKind::Relation { .. } | RteKind::Join);
     let mut entries = union.rtable.iter();

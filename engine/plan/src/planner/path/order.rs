@@ -94,8 +94,8 @@ impl LevelPlanner<'_, '_> {
             .collect()
     }
 
-    /// Whether a member can be computed from the output of a join of these relations. A semi join does not output the
-    /// columns of its right side.
+    /// Whether an equivalence class member can be computed from the output of a join of these relations. A semi join
+    /// does not output the columns of its right side.
     fn is_member_available(&self, member: &EquivalenceMember, relids: &RelSet) -> bool {
         let hides = |join: &SpecialJoin| {
             join.join == JoinType::Semi
@@ -165,7 +165,8 @@ impl LevelPlanner<'_, '_> {
         order: &[PathKey],
         limit: f64,
     ) -> PgResult<Option<Rc<Path>>> {
-        /// A factor for uneven group sizes, since large groups cost more than small ones save.
+        /// The factor by which an incremental sort's average group size is increased to allow for uneven groups. Large
+        /// groups cost more than small ones save.
         const UNEVEN_GROUPS: f64 = 1.5;
         let settings = self.builder.ctx.settings;
         let presorted = sub.order.iter().zip(order).take_while(|(have, want)| have == want).count();
@@ -193,7 +194,8 @@ impl LevelPlanner<'_, '_> {
         Ok(range)
     }
 
-    /// Like `new_computed_range`, but the columns join no equivalence class.
+    /// Adds a range-table entry for values that a lower node computes, without adding its columns to any equivalence
+    /// class.
     pub(crate) fn new_unrelated_range(&mut self, values: Vec<Expr>) -> usize {
         let range = self.builder.add_computed_range(values);
         self.locals.insert(range);

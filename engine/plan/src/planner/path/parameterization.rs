@@ -8,11 +8,12 @@ use redoubt_analyze::properties;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// The maximum number of outer sets per relation. Many joined relations would give many nearly identical combinations.
+/// The maximum number of sets of outer relations by which one relation's scans are parameterized. A query with many
+/// joins would otherwise have many nearly identical combinations.
 const MAX_OUTER_SETS: usize = 10;
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the sets of relations that a single condition joins to this relation.
+    /// Returns the sets of other relations that a single join condition or equivalence class joins to this relation.
     pub(crate) fn outer_sets(&self, range: usize) -> Vec<RelSet> {
         let own = RelSet::single(range);
         let clauses = self.bases[&range].join_clauses.iter();
@@ -53,9 +54,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Returns each set followed by its unions with later sets, up to `MAX_OUTER_SETS` in total. If many relations share a
-/// key, few single sets remain. That is intended, because a path for each would make the join search several times
-/// slower.
+/// Returns each set of outer relations followed by its unions with the later sets, up to `MAX_OUTER_SETS` in total. If
+/// many relations share a join key, the limit cuts off most of the single sets. That is intended, because a path for
+/// each would make the join search several times slower.
 pub(crate) fn with_pairs(singles: &[RelSet]) -> Vec<RelSet> {
     let with_later = |at: usize| singles[at..].iter().map(move |second| singles[at].union(second));
     first_distinct((0..singles.len()).flat_map(with_later))
@@ -71,7 +72,7 @@ fn first_distinct(all: impl Iterator<Item = RelSet>) -> Vec<RelSet> {
     sets
 }
 
-/// Whether a join condition may be tested in the scan of this relation, given the others' rows.
+/// Whether a join condition may be tested in the scan of this relation, with the other relations' rows as parameters.
 fn is_movable(clause: &Clause, range: usize) -> bool {
     !clause.outer_relids.contains(range) && !clause.delayed
 }

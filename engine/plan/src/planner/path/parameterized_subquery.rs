@@ -19,21 +19,23 @@ use redoubt_analyze::query::{Query, RangeTblEntry, RteKind};
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// A subquery that costs less is not worth planning again.
+/// The minimum cost of a subquery for which planning it again with join conditions is worthwhile.
 const MIN_COST: f64 = 40.0;
-/// If a scan costs less than `MIN_COST` and returns fewer rows than this, it is not worth parameterizing by a further
+/// The row count below which a scan that costs less than `MIN_REPLAN_COST` is not worth parameterizing by a further
 /// relation.
 const FEW_ROWS: f64 = 20.0;
-/// Only this many relations, those with the fewest rows, are tried as outer relations, first alone and then in pairs.
+/// The maximum number of relations that are tried as outer relations, first alone and then in pairs. Those with the
+/// fewest rows are chosen.
 const MAX_OUTER_CANDIDATES: usize = 4;
-/// The number of plans that is tried for every subquery that costs at least `MIN_COST`.
+/// The number of parameterized plans that are tried for every subquery that costs at least `MIN_REPLAN_COST`.
 const MIN_PLANS: usize = 2;
-/// One more plan is tried for each multiple of this cost per range-table entry, so that planning stays a small part of
-/// the subquery's cost.
+/// The subquery cost, per range-table entry, that justifies trying one more parameterized plan. It keeps planning a
+/// small part of the subquery's cost.
 const COST_PER_PLAN: f64 = 25.0;
 /// The maximum nesting of replanned subqueries, because their copies multiply exponentially.
 const MAX_NESTING: usize = 2;
-/// The factor by which the join conditions must reduce the cost, since the number of outer rows is only an estimate.
+/// The factor by which the pushed join conditions must reduce a subquery's cost. A margin is needed because the number
+/// of outer rows is only an estimate.
 const MIN_GAIN: f64 = 3.0;
 
 /// A copy of a subquery from before pull-up moved its range-table entries.

@@ -24,28 +24,30 @@ use rustc_hash::FxHashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// A relation divided into two or more parts, which together contain each of its rows exactly once.
+/// A relation divided into two or more parts for a partitionwise join or grouping. Each part covers some partitions,
+/// and each row is in exactly one part.
 pub(crate) struct PartitionedRel {
     /// The partition keys, ordered by FROM item.
     keys: Vec<PartKey>,
     parts: Vec<Part>,
 }
 
-/// The partition key of one FROM item of a relation. Unless the item is null-extended in a row, this key determines the
-/// row's part.
+/// The partition key of one FROM item in a partitionwise relation. This key determines which part of the relation a row
+/// is in, unless an outer join has null-extended the item in that row.
 #[derive(Clone)]
 struct PartKey {
     item: usize,
     info: Arc<PartitionInfo>,
     /// The key's columns, as expressions over the FROM item.
     exprs: Vec<Expr>,
-    /// The part of each partition, in the order of the bounds. `None` for a partition that contributes no rows.
+    /// For each partition, in the order of the bounds, the index of the relation's part that contains it. `None` for a
+    /// partition that contributes no rows.
     part_of: Vec<Option<usize>>,
 }
 
 struct Part {
     rel: JoinRel,
-    /// The part's member tables. Empty if the part is a join.
+    /// The partitions that this part of the relation scans. Empty if the part is a join.
     members: Vec<usize>,
 }
 
@@ -129,8 +131,8 @@ impl LevelPlanner<'_, '_> {
             && self.builder.ctx.catalog.strategy(operator, column.family)?.is_some())
     }
 
-    /// Returns the paths that append the rows of all these parts. They cannot be merged, because a join or grouping
-    /// expects its input slots not to be overwritten between rows.
+    /// Returns the Append paths over all these parts of a partitionwise relation. A Merge Append is not possible,
+    /// because a join or grouping expects its input slots not to be overwritten between rows.
     fn append_parts(&self, parts: &[&[Rc<Path>]], rows: f64) -> Vec<Path> {
         let appended = |children: Vec<Rc<Path>>| {
             let (relids, width) = (children[0].relids.clone(), children[0].width);

@@ -59,7 +59,7 @@ pub(crate) struct RemotePath {
 }
 
 impl RemotePath {
-    /// Writes the query without the word SELECT.
+    /// Returns the SQL of the remote query without the leading SELECT keyword.
     pub(crate) fn sql(&self) -> Sql {
         let keys = Vec::from_iter((1..=self.group_keys).map(|position| Sql::new(position.to_string())));
         Sql::new("")

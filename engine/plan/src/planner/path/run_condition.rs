@@ -66,7 +66,8 @@ impl Builder<'_> {
     }
 }
 
-/// A bound on a rank, at which a query stops reading as it does at a LIMIT. It is used only for estimates.
+/// An upper bound on a ranking window function, such as `row_number() <= 10`. The query stops reading there, as it does
+/// at a LIMIT. It is used only for estimates.
 #[derive(Clone, Copy)]
 pub(crate) struct RankLimit {
     function: Oid,

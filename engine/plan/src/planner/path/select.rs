@@ -233,8 +233,8 @@ impl<'p, 'a> LevelPlanner<'p, 'a> {
         Ok(tree)
     }
 
-    /// Removes the references to columns of tables and UNION ALL that only dropped subquery outputs read, so that an
-    /// index may cover the remaining columns.
+    /// Removes the columns that only dropped subquery outputs read from the referenced columns of tables and UNION ALL
+    /// subqueries. An index may then cover the remaining columns.
     fn narrow_used_columns(&mut self, tree: &mut JoinTree) {
         let Builder { ranges, referenced_columns, local_index, narrowed_unions, .. } = &mut *self.builder;
         if self.query.command != CommandType::Select

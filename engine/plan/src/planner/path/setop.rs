@@ -281,7 +281,7 @@ impl LevelPlanner<'_, '_> {
         path::cheapest_total(&candidates).cloned().ok_or_else(|| cannot_implement(name))
     }
 
-    /// A recursive UNION: the query of a recursive WITH.
+    /// Plans the UNION of a recursive WITH query.
     pub(crate) fn plan_recursive_union(&mut self, cte: usize) -> PgResult<PlannedLevel> {
         self.builder.fold_query(&mut self.query)?;
         let Some(SetOperation::Node { op: SetOp::Union, all, left, right, keys, columns }) =
@@ -405,7 +405,7 @@ fn leftmost(tree: &SetOperation) -> usize {
     }
 }
 
-/// The inputs of a UNION, with those of nested UNIONs that it can absorb.
+/// Collects the inputs of a UNION. Nested UNIONs that can be merged into it are replaced by their inputs.
 fn union_children<'t>(tree: &'t SetOperation, all: bool, leaves: &mut Vec<&'t SetOperation>) {
     match tree {
         SetOperation::Node { op: SetOp::Union, all: inner_all, left, right, .. } if !all || *inner_all => {

@@ -15,12 +15,12 @@ use redoubt_version::Behavior;
 /// estimated.
 const MIN_SKIPPED_SELECTIVITY: f64 = 0.005;
 
-/// The searches per leaf page of a skip scan. It moves on to the next leaf when that is close, so it searches for only
-/// a fraction of them.
+/// The estimated number of index searches per leaf page in a skip scan. It is below 1 because the scan steps to the
+/// next leaf instead of searching when the next value is close.
 const SEARCHES_PER_PAGE: f64 = 1.0 / 3.0;
 
-/// Whether an array condition forms so many combinations with the preceding columns that the scan skips through its
-/// values instead of searching for each.
+/// Whether a B-tree scan skips through the values of an array condition instead of searching for each. It does if they
+/// form too many combinations with the `prefixes` of the preceding columns.
 pub fn uses_skipping(prefixes: usize, values: usize) -> bool {
     const COMBINATIONS_PER_VALUE: usize = 16;
     prefixes.saturating_mul(values) / COMBINATIONS_PER_VALUE > prefixes.saturating_add(values)

@@ -28,7 +28,7 @@ const COMPARISONS: [(Oid, [TidTest; 2]); 5] = [
 type TidTests = Vec<(Expr, TidTest)>;
 
 impl LevelPlanner<'_, '_> {
-    /// Adds the scans that conditions on ctid allow, those of joins included.
+    /// Adds the TID scan paths that conditions on ctid allow, including those parameterized by join conditions.
     pub(crate) fn add_tid_paths(
         &mut self,
         range: usize,

@@ -262,9 +262,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Gives each set-returning target its own call, if each such target is itself one of `calls` and some are
-    /// volatile. Returns those targets with the indexes of their calls. Inside expressions, equal calls are evaluated
-    /// once, which `(f()).*` relies on.
+    /// Gives each set-returning target a separate call, so that equal volatile calls are each evaluated. This is done
+    /// only if every such target is itself one of `calls`, and some of them are volatile. Returns those targets with
+    /// the indexes of their calls. Equal calls inside expressions are still evaluated once, which `(f()).*` relies on.
     fn targets_with_own_calls(&self, targets: &[usize], calls: &mut Vec<Expr>) -> Vec<(usize, usize)> {
         let exprs = targets.iter().map(|&at| (at, &self.query.target_list[at].expr));
         let sets = Vec::from_iter(exprs.filter(|(_, expr)| inspect::returns_set(expr)));
@@ -436,7 +436,7 @@ pub(crate) fn first_row_of(path: &Rc<Path>, order: Vec<PathKey>) -> Rc<Path> {
     wrap_path(path, path.startup, first_row_cost(path), 1.0, order, limit)
 }
 
-/// `wanted`, followed by the keys of `order` that are not in it.
+/// Returns the keys of `wanted`, followed by the keys of `order` that are not among them.
 fn extend_order(wanted: &[PathKey], order: &[PathKey]) -> Vec<PathKey> {
     let mut result = wanted.to_vec();
     for key in order {

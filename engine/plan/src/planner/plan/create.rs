@@ -139,7 +139,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Like [`Builder::project`], for the output row of a query level, which EXPLAIN shows.
+    /// Adds the projection that computes the output row of a query level, and records it for EXPLAIN. See
+    /// [`Builder::add_projection`].
     pub(crate) fn project_row(&mut self, node: NodeId, mut outputs: Vec<(Expr, Slot)>) -> PgResult<()> {
         let mark = self.subplan_mark();
         self.project(node, &outputs)?;
@@ -207,8 +208,8 @@ impl Builder<'_> {
         Ok(self.add_node(NodeKind::Limit(Limit { child, offset, count, ties })))
     }
 
-    /// Returns the slot of an expression over a node's rows. That is a column's own slot, or else one that the node
-    /// computes.
+    /// Returns the slot that holds an expression's value for a node's rows. A plain column already has a slot. Any
+    /// other expression is added to the node's projection.
     pub(crate) fn input_slot(&mut self, node: NodeId, expr: &Expr) -> PgResult<Slot> {
         match crate::planner::conditions::equivalence::strip_relabel(expr) {
             Expr::Var(var) => Ok(self.column(var.rt, var.attno)),

@@ -10,9 +10,9 @@ use crate::planner::path::{self, BitmapKind, IndexClause, IndexClauseTest, Path,
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// Reading this many rows takes about as long as planning.
+/// The number of rows that take about as long to read as a statement takes to plan.
 const FEW_ROWS: f64 = 500.0;
-/// A scan with this cost takes about as long as planning.
+/// The cost of a scan that takes about as long as planning a statement.
 const SMALL_COST: f64 = 50.0;
 
 impl LevelPlanner<'_, '_> {

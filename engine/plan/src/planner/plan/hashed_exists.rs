@@ -15,12 +15,13 @@ use std::rc::Rc;
 
 /// The overhead of a hashed row, in addition to its keys.
 const ENTRY_BYTES: f64 = 32.0;
-/// The maximum number of calls that is assumed, since a LIMIT may stop the outer query early.
+/// The maximum number of times that a correlated EXISTS is assumed to run, since a LIMIT may stop the outer query
+/// early.
 const MAX_CALLS: f64 = 100.0;
-/// If the calls would cost as much as this many full scans, hashing is better even if the table exceeds its memory
-/// limit.
+/// The cost, in full scans of the subquery, from which running an EXISTS for each outer row is worse than hashing it,
+/// even if the hash table exceeds its memory limit.
 const MAX_SCANS: f64 = 1000.0;
-/// A call that costs at most this much is considered a cheap index lookup.
+/// The highest cost of one run of an EXISTS subquery that still counts as a cheap index lookup.
 const LOOK_UP_COST: f64 = 25.0;
 
 impl Builder<'_> {

@@ -31,7 +31,7 @@ struct SlotEffects {
     filter_reads: Option<SlotSet>,
 }
 
-/// Fills in `live` and `external` of every node and subplan. The `fixed` slots hold constants and parameters, so
+/// Fills in the live and external slots of every node and subplan. The `fixed` slots hold constants and parameters, so
 /// reading them creates no dependency.
 pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgResult<()> {
     let mut pass = LivenessPass {
@@ -50,9 +50,9 @@ pub(crate) fn annotate(plan: &mut Plan, fixed: &SlotSet, verifies: bool) -> PgRe
 struct LivenessPass<'p> {
     plan: &'p mut Plan,
     fixed: &'p SlotSet,
-    /// The effects of each node by itself.
+    /// The slots that each node reads and writes, excluding its children.
     effects: Vec<Option<SlotEffects>>,
-    /// The effects of each node's whole subtree.
+    /// The slots that each node's whole subtree reads and writes.
     subtree: Vec<Option<SlotEffects>>,
     /// The slots that each subplan reads from outside.
     subplan_reads: Vec<Option<SlotSet>>,
@@ -144,7 +144,7 @@ impl LivenessPass<'_> {
         reads
     }
 
-    /// Computes the effects of a subtree.
+    /// Computes the slots that a subtree reads and writes.
     fn collect_effects(&mut self, node: NodeId) {
         if self.subtree[node.index()].is_some() {
             return;

@@ -318,7 +318,8 @@ impl Builder<'_> {
         self.compile(&condition).map(Some)
     }
 
-    /// Like [`Builder::map_to_row`], for an expression that may read `tableoid`.
+    /// Rewrites an expression over a table's row to refer to the new row. Unlike [`Builder::map_to_row`], it supports
+    /// expressions that read `tableoid`.
     fn map_to_new_row(&mut self, expr: &Expr, target: &ModifyTarget) -> PgResult<Expr> {
         let mut expr = expr.clone();
         crate::planner::inspect::replace_vars(&mut expr, &mut |var| {

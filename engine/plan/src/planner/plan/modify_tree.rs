@@ -29,7 +29,7 @@ impl Builder<'_> {
         (!tables.is_empty()).then(|| TreeMembers { tableoid: self.column(item, TABLEOID), tables })
     }
 
-    /// Builds the modification of each member table that the plan reads.
+    /// Builds a ModifyTable node for each member table of the target that the plan reads.
     pub(crate) fn target_tree(&mut self, root: &ModifyTable, target: &ModifyTarget) -> PgResult<TargetTree> {
         let tableoid = self.column(target.range, TABLEOID);
         let tables = self.tree_members(target.range).map(|members| members.tables).unwrap_or_default();

@@ -122,7 +122,7 @@ impl Builder<'_> {
         facts.lookup.find(&key, 0)
     }
 
-    /// Adds ON CONFLICT to each partition, using the partition's own parts of the arbiter indexes.
+    /// Adds ON CONFLICT to each partition. A partition uses its own indexes that are attached to the arbiter indexes.
     pub(crate) fn route_conflicts(
         &mut self,
         conflict: &OnConflict,
@@ -311,7 +311,7 @@ impl ModifyTable {
         }
     }
 
-    /// A node with nothing compiled yet.
+    /// Creates a ModifyTable node without any compiled expressions.
     pub(crate) fn new(own: &ModifyTarget, child: crate::node::NodeId, operation: CommandType) -> ModifyTable {
         ModifyTable {
             child,

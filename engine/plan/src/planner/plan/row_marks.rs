@@ -25,8 +25,8 @@ type Scan = (NodeId, usize);
 enum JoinSide {
     Preserved,
     Nullable,
-    /// Preserved within a nullable side. Only the marked row may be used, because a recheck hides the matches of any
-    /// other row.
+    /// The node is on the preserved side of a join that is itself within a nullable side. A recheck must use only the
+    /// marked row, because it cannot see the matches of any other row.
     Fixed,
 }
 
@@ -49,7 +49,7 @@ impl JoinSide {
 }
 
 impl Builder<'_> {
-    /// Marks the rows of every FROM item that `input` scans.
+    /// Creates a row mark for every FROM item that `input` scans.
     pub(crate) fn mark_rows(&mut self, level: &Level, input: NodeId) -> Recheck {
         let mut items: BTreeMap<usize, Vec<Scan>> = BTreeMap::new();
         let mut searchable = RelSet::new();
@@ -76,8 +76,8 @@ impl Builder<'_> {
     }
 
     /// Whether a node scans a subquery that a recheck runs again: one without FROM, or a LATERAL one that only joins
-    /// and filters. PostgreSQL pulls those up even below an outer join. The subquery's own FROM items are marked
-    /// instead.
+    /// and filters. PostgreSQL pulls such subqueries up even below an outer join. The row marks go on the subquery's
+    /// FROM items instead of on the subquery.
     fn is_rerun_by_recheck(&self, level: &Level, kind: &NodeKind) -> bool {
         let &NodeKind::SubqueryScan { child, range } = kind else { return false };
         let top = &self.nodes[child.index()];

@@ -18,8 +18,9 @@ use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Datum, Oid};
 
 impl Builder<'_> {
-    /// The plan of a subquery in an expression. An expression may be compiled several times: as an index condition and
-    /// as its recheck, or for each partition. All of them get the same plan, and so see the same value.
+    /// Returns the plan of a subquery in an expression, and creates it on first use. An expression may be compiled
+    /// several times: as an index condition and as its recheck, or for each partition. All copies get the same plan,
+    /// and so see the same value.
     pub(crate) fn plan_sublink(&mut self, link: &SubLink) -> PgResult<SubPlanId> {
         let key = self.map_to_parent_columns(link);
         let mut planned = self.planned_sublinks.get(&link.identity).into_iter().flatten();
@@ -141,7 +142,7 @@ impl Builder<'_> {
         Ok(SubPlanId(self.subplans.len() as u32 - 1))
     }
 
-    /// Makes the subplan read the outer columns among its sort keys. A sort omits such keys, yet `ORDER BY random(),
+    /// Makes a subplan depend on the outer columns among its sort keys. A sort omits such keys, yet `ORDER BY random(),
     /// outer.id` must run again for each outer row.
     fn read_outer_keys(&mut self, root: NodeId, query: &Query) -> PgResult<()> {
         let (outside, mut read) = (outer_ranges(query), Vec::new());
@@ -397,7 +398,7 @@ pub(crate) fn outer_columns(query: &Query) -> Vec<Expr> {
     columns
 }
 
-/// All range-table entries of a query and of the queries in it.
+/// Collects the range-table entries of a query and of the queries nested in it.
 fn own_ranges(query: &Query, into: &mut RelSet) {
     fn from_item(item: &FromItem, into: &mut RelSet) {
         match item {

@@ -30,7 +30,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Looks for a left join in which no match has NULL in the column, and whose right side nothing else reads.
+    /// Converts a left join to an anti join if `column` is never NULL in a matching row, and nothing else reads the
+    /// join's right side. Returns whether it found such a join.
     fn make_anti_join(&self, tree: &mut JoinTree, column: &Var, mentions: &[usize]) -> bool {
         let (join, left, right, quals) = match tree {
             JoinTree::Rel(_) | JoinTree::Join { join: JoinType::Full, .. } => return false,

@@ -42,8 +42,8 @@ fn factor(args: Vec<Expr>) -> Expr {
     conjunction(common)
 }
 
-/// Returns the conjuncts of an arm. Unlike [`conjuncts`], it keeps constants, because an arm that is always true must
-/// remain.
+/// Returns the conjuncts of one arm of an OR. Unlike [`split_conjuncts`], it keeps constants, because an arm that is
+/// always true must remain.
 fn arm_conjuncts(expr: Expr) -> Vec<Expr> {
     match expr {
         Expr::And(args) => args.into_iter().flat_map(arm_conjuncts).collect(),

@@ -53,7 +53,7 @@ impl Builder<'_> {
     }
 }
 
-/// Whether some level reads VALUES of one row.
+/// Whether any query level reads a VALUES list that has a single row.
 pub(crate) fn has_single_row_values(query: &mut Query) -> bool {
     let is_lone = |entry: &RangeTblEntry| matches!(&entry.kind, RteKind::Values(rows) if rows.len() == 1);
     any_level(query, |level| level.command == CommandType::Select && level.rtable.iter().any(is_lone))

@@ -7,14 +7,16 @@
 use redoubt_analyze::query::{AttributeKind, Expr, TargetEntry};
 use redoubt_analyze::visit;
 
-/// The maximum number of nodes that the copies of one column may add. Few queries reach this without repeated doubling,
-/// so plans stay as in PostgreSQL.
+/// The maximum number of expression nodes that substituting one subquery column may add. Only repeated doubling
+/// normally reaches it, so other plans stay as in PostgreSQL.
 pub(crate) const MAX_ADDED_NODES: usize = 25_000;
-/// The lower limit for a long chain of VALUES that name the steps of a calculation. With the higher limit, each row
-/// would compute the first steps thousands of times.
+/// The maximum number of expression nodes that substituting one column may add in a long chain of single-row VALUES,
+/// each of which names a step of a calculation. With `MAX_ADDED_NODES`, each row would compute the first steps
+/// thousands of times.
 pub(crate) const MAX_ADDED_NODES_IN_LONG_CHAIN: usize = 500;
-/// A statement with more VALUES than this counts as a long chain. Shorter chains are pulled up as far as possible,
-/// because a remaining subquery also computes values that a CASE would skip, and those may fail.
+/// The maximum number of VALUES lists for which a statement still uses the higher limit `MAX_ADDED_NODES`. Such short
+/// chains are pulled up as far as possible, because a remaining subquery also computes values that a CASE would skip,
+/// and those may fail.
 pub(crate) const MAX_VALUES_IN_SHORT_CHAIN: usize = 16;
 
 /// The number of nodes of an expression, with those of its subqueries.

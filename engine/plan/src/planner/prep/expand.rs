@@ -15,11 +15,11 @@ use redoubt_analyze::visit::{self, substitute_argument};
 use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 
-/// Inlining a call can copy its arguments. Deeper nesting than this would multiply the copies, so the outer calls are
-/// not inlined.
+/// The maximum nesting depth of inlined calls. Inlining can copy a call's arguments, and deeper nesting would multiply
+/// the copies, so the outer calls are not inlined.
 const MAX_NESTED_CALLS: usize = 6;
 
-/// Expands every call in a statement, before anything else is done to it.
+/// Inlines the calls of built-in SQL-language functions in a statement. This runs before all other rewrites.
 pub(crate) fn expand_sql_calls(query: &mut Query, ctx: &PlannerContext<'_>) -> PgResult<()> {
     let mut failure = None;
     visit::rewrite_query(query, 0, &mut |node, _| {

@@ -101,7 +101,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Returns a table's indexes, with their key expressions folded by `fold_key`.
+    /// Returns a table's indexes, with their key expressions folded by `fold_key_expr`.
     pub(crate) fn folded_indexes(&self, relid: redoubt_functions::Oid) -> PgResult<Vec<Arc<IndexInfo>>> {
         let mut indexes = self.ctx.catalog.indexes(relid)?;
         for index in
@@ -541,7 +541,7 @@ fn fold_not(arg: &Expr) -> Option<Expr> {
     }
 }
 
-/// The values, if all are constants.
+/// Returns the values of the expressions, if all of them are constants.
 fn constants(exprs: &[Expr]) -> Option<Vec<Datum>> {
     let value = |expr: &Expr| match expr {
         Expr::Const { value, .. } => Some(value.clone()),
@@ -555,8 +555,9 @@ fn fold_array(elements: &[Expr], element_type: redoubt_functions::Oid, ty: Colum
     Some(Expr::Const { value: Datum::Array(Arc::new(array)), ty })
 }
 
-/// Whether an invalid constant cast between such types fails the statement even if no row evaluates it. PostgreSQL does
-/// this for more types, but that would break statements that work in earlier releases.
+/// Whether an invalid cast of a constant is reported at planning time, even if no row evaluates it. This must be true
+/// for both the source and the target type. PostgreSQL does this for more types, but that would break statements that
+/// work in earlier releases.
 fn fails_early(type_oid: redoubt_functions::Oid) -> bool {
     type_oid == types::UUID
         || builtin_type(type_oid).is_some_and(|info| matches!(info.category, 'B' | 'N' | 'S'))

@@ -21,13 +21,14 @@ use redoubt_error::PgResult;
 use redoubt_functions::Datum;
 use redoubt_version::is_built_in;
 
-/// B-tree strategy numbers.
+/// The strategy number of `<` in B-tree operator families.
 const LESS: u8 = 1;
 const EQUAL: u8 = 3;
 
-/// A subquery that has been rewritten to return one row per key.
+/// A correlated subquery that has been rewritten to return one row for each value of its correlation keys.
 struct GroupedSubquery {
-    /// The rewritten query. Its columns are the keys, followed by the inputs of the value.
+    /// The rewritten query. Its columns are the correlation keys, followed by the values that the subquery's result is
+    /// computed from.
     query: Query,
     /// For each key, its equality with an outer column, and the index of the argument that is the key.
     links: Vec<(Call, usize)>,
@@ -36,11 +37,11 @@ struct GroupedSubquery {
 
 /// How the subquery's result for one key is obtained.
 enum SubqueryResult {
-    /// An expression over aggregates, each of which is an output column.
+    /// The result is this expression over aggregates, each of which is an output column.
     Aggregates(Expr),
-    /// Whether there is a row.
+    /// The result is whether a row with the key exists.
     Exists,
-    /// The last output column, of the only row with that key.
+    /// The result is the last output column of the only row with the key.
     Unique,
 }
 
@@ -162,8 +163,8 @@ impl LevelPlanner<'_, '_> {
 /// A subquery that was converted to a join, and the expression that replaces it.
 type JoinedSubquery = (SubLink, Expr);
 
-/// Returns the targets that a query groups by. The list is empty if another expression could repeat one of their
-/// subqueries, because the two must stay equal.
+/// Returns the GROUP BY targets whose subqueries may be converted to joins. The list is empty if another expression
+/// could repeat one of those subqueries, because the two copies must stay equal.
 fn keys_with_own_subqueries(query: &Query) -> Vec<usize> {
     let keys: Vec<_> = query.group_by.iter().map(|key| key.target).collect();
     let others = query.target_list.iter().enumerate().filter(|(at, _)| !keys.contains(at));
@@ -217,8 +218,8 @@ impl Builder<'_> {
         Ok(Some(GroupedSubquery { query, links, value }))
     }
 
-    /// Removes the equalities with outer columns from a query without targets. Their inner operands become its output
-    /// columns and grouping keys.
+    /// Removes the equalities with outer columns from a subquery whose target list is empty. The inner operands of
+    /// these equalities become its output columns and grouping keys.
     fn group_by_links(&self, query: &mut Query, outer: &RelSet) -> PgResult<Vec<(Call, usize)>> {
         let (mut conditions, mut rest, mut links) = (Vec::new(), Vec::new(), Vec::new());
         query.jointree.quals.take().into_iter().for_each(|all| conjuncts(all, &mut conditions));

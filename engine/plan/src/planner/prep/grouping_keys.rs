@@ -51,7 +51,7 @@ pub(crate) fn referenced_key(call: &Call) -> Option<usize> {
     }
 }
 
-/// Builds a key reference. It is a call that is not immutable, and so is never folded.
+/// Builds a reference to a grouping key. It has the form of a call that is not immutable, so that it is never folded.
 fn reference(key: usize, ty: ColumnType) -> Expr {
     let unresolved: ScalarFn = |_, _| Err(PgError::internal("a grouping key is read below its grouping"));
     let integer = ColumnType { type_oid: types::INT4, typmod: -1, collation: 0 };

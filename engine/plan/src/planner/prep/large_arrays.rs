@@ -10,12 +10,13 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// The minimum estimated row count for this rewrite. Users write the array form to get an index scan, so a smaller
-/// array is kept.
+/// The minimum estimated row count for which `= ANY (ARRAY(SELECT ...))` is converted to a join. Users write the array
+/// form to get an index scan, so a smaller array is kept.
 const MIN_ROWS: f64 = 500_000.0;
 
 impl Builder<'_> {
-    /// Rewrites the conjuncts of a condition.
+    /// Rewrites each `x = ANY (ARRAY(SELECT ...))` among a condition's conjuncts as `x IN (SELECT ...)`, if the
+    /// subquery has very many rows.
     pub(crate) fn join_large_arrays(&mut self, condition: &mut Expr) -> PgResult<()> {
         match condition {
             Expr::And(parts) => return parts.iter_mut().try_for_each(|part| self.join_large_arrays(part)),

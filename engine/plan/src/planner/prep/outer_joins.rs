@@ -147,8 +147,8 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Whether the conditions select at most one row from the join of these tables, because each in turn is found by a
-    /// unique key.
+    /// Whether the conditions select at most one row from the join of the `open` tables. This holds if the tables can
+    /// be ordered so that the conditions determine a unique key of each.
     fn matches_at_most_once(&self, mut open: RelSet, conditions: &[Expr]) -> PgResult<bool> {
         if conditions.iter().any(properties::is_volatile) {
             return Ok(false);
@@ -197,8 +197,8 @@ impl LevelPlanner<'_, '_> {
         Ok(false)
     }
 
-    /// Whether the conditions fix all keys of a subquery that has one row per key of its DISTINCT or GROUP BY, and no
-    /// side effects.
+    /// Whether the conditions restrict every DISTINCT or GROUP BY key of a subquery to one value. The subquery must
+    /// have one row per key and no side effects.
     fn is_group_key_fixed(
         &self,
         range: usize,

@@ -19,14 +19,15 @@ use redoubt_analyze::visit;
 use redoubt_functions::Datum;
 use std::collections::BTreeMap;
 
-/// The cost limit for a placeholder, in operator calls, because it is computed at each use for each joined row. A
-/// subquery or a user-defined function costs more than this.
+/// The maximum cost of a placeholder's value, in operator calls. It is limited because the value is computed at each
+/// use for each joined row. A subquery or a user-defined function costs more than this.
 const MAX_OPERATORS: f64 = 50.0;
-/// The maximum number of copies of a column. Nested views that each read a column twice would double its copies at
-/// every level.
+/// The maximum number of references to a column that may still become a placeholder. Nested views that each read a
+/// column twice would double its copies at every level.
 const MAX_COPIES: usize = 16;
 
-/// The presence column of a relation.
+/// Returns a reference to a relation's hidden presence column, which is true in its rows and NULL where an outer join
+/// has null-extended it.
 pub(crate) fn presence(witness: usize) -> Expr {
     Expr::Var(Var::presence(witness))
 }
@@ -36,12 +37,14 @@ pub(crate) fn new(witness: usize, value: Expr) -> Expr {
     Expr::Placeholder { presence: Box::new(presence(witness)), value: Box::new(value) }
 }
 
-/// Returns the placeholder's plain value, if its presence has been folded to true.
+/// Returns a placeholder's plain value if its presence column has been folded to true, which means that it is never
+/// null-extended.
 pub(super) fn folded(presence: &Expr, value: &Expr) -> Option<Expr> {
     matches!(presence, Expr::Const { value: Datum::Bool(true), .. }).then(|| value.clone())
 }
 
-/// Returns a relation that contributes to every row of a query, to carry the presence column. A full join has none.
+/// Returns a relation that contributes to every row of a query, so that its hidden presence column shows whether the
+/// query's row was null-extended. A full join has no such relation.
 pub(crate) fn presence_relation(query: &Query) -> Option<usize> {
     fn find_in_item(item: &FromItem) -> Option<usize> {
         match item {
@@ -81,9 +84,9 @@ impl LevelPlanner<'_, '_> {
         self.heavily_referenced.extend(copies.into_keys());
     }
 
-    /// Replaces placeholders by their values wherever no outer join can have null-extended their presence relation yet.
-    /// Indexes and estimates need the plain value. So does that relation's own scan, which sets its presence column
-    /// only after testing its conditions.
+    /// Replaces placeholders by their plain values wherever no outer join can have null-extended the relation that they
+    /// test. Index matching and estimates need the plain value. The scan of the tested relation needs it too, because
+    /// it sets its presence column only after evaluating its conditions.
     pub(crate) fn unwrap_placeholders(&mut self, tree: &mut JoinTree) {
         if self.presence_rels.is_empty() {
             return;
@@ -95,8 +98,8 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Unwraps the placeholders in a tree's conditions, visiting joins in their written order. Removes the relations that
-/// each join null-extends from `present`.
+/// Replaces placeholders by their plain values in a join tree's conditions, visiting joins in their written order.
+/// Removes the relations that each join null-extends from `present`.
 fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     let (quals, nulled) = match tree {
         JoinTree::Rel(_) => return,
@@ -119,7 +122,8 @@ fn unwrap_in_tree(tree: &mut JoinTree, present: &mut RelSet) {
     *present = present.difference(&nulled);
 }
 
-/// A visitor that unwraps a placeholder whose presence relation is in `present`.
+/// A visitor that replaces a placeholder by its plain value, if the relation that it tests for null extension is in
+/// `present`.
 fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
     while let Expr::Placeholder { presence, value } = node
         && matches!(**presence, Expr::Var(witness) if present.contains(witness.rt))
@@ -130,7 +134,7 @@ fn unwrap(node: &mut Expr, present: &RelSet) -> bool {
 }
 
 impl Builder<'_> {
-    /// Makes the node that scans a placeholder's presence relation set its presence column.
+    /// Makes a scan node set its relation's hidden presence column, which placeholders read to detect null extension.
     pub(crate) fn mark_presence(&mut self, level: &Level, path: &Path, node: NodeId) {
         let passes_on =
             matches!(path.kind, PathKind::Material(_) | PathKind::Memoize { .. } | PathKind::Distinct { .. });

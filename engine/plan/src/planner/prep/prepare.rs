@@ -27,7 +27,7 @@ pub(crate) fn simplify_degenerate_grouping(query: &mut Query) {
     query.has_aggs = false;
 }
 
-/// FROM and WHERE as a tree, with conditions split into conjuncts.
+/// Converts FROM and WHERE to a join tree, with the conditions split into conjuncts.
 pub(crate) fn join_tree(from: FromExpr) -> JoinTree {
     let items = from.items.into_iter().map(from_item).collect();
     let mut quals = Vec::new();

@@ -119,8 +119,8 @@ impl LevelPlanner<'_, '_> {
         uses.exceeds_limit(copies::columns_of(&query.target_list), limit)
     }
 
-    /// Finds a `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that becomes simple when its conditions on the left
-    /// side move to the join, and moves them. The subquery must be pulled up next.
+    /// Moves the conditions of a `LEFT JOIN LATERAL (SELECT ... WHERE condition)` that refer to the left side into the
+    /// join's ON clause, if the subquery can then be pulled up. Returns the subquery, which must be pulled up next.
     fn join_by_lateral_conditions(&mut self, tree: &mut JoinTree, level: &RelSet) -> Option<usize> {
         match tree {
             JoinTree::Rel(_) => None,
@@ -209,9 +209,9 @@ impl LevelPlanner<'_, '_> {
         }
     }
 
-    /// Finds a subquery in the tree that may be pulled up. `fixed` says that the tree is a side of a join other than an
-    /// inner one. Such a side must not vanish, because the other side's rows are joined to its one row. `within` is the
-    /// lowest such join above.
+    /// Finds a subquery in the join tree that may be pulled up. `fixed` says that the tree is one side of an outer,
+    /// semi or anti join. Such a side must not become empty, because the other side's rows are joined to its one row.
+    /// `within` is the lowest such join above the tree.
     fn find_simple(
         &self,
         tree: &JoinTree,

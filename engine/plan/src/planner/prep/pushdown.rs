@@ -29,7 +29,7 @@ pub(crate) enum PushdownResult {
 pub(crate) enum ConditionSource {
     /// A condition on the subquery alone.
     Restriction,
-    /// A join with other relations.
+    /// A condition that joins the subquery with other relations.
     Join,
 }
 
@@ -99,7 +99,7 @@ fn would_grow_too_large(query: &Query, range: usize, condition: &Expr) -> bool {
     )
 }
 
-/// Whether the query's rows are all those of its branches.
+/// Whether the query is a UNION ALL that returns all rows of its branches.
 pub(crate) fn is_plain_union_all(query: &Query) -> bool {
     query.set_operation.as_ref().is_some_and(crate::planner::path::cte::is_union_all)
         && query.limit_count.is_none()
@@ -112,7 +112,7 @@ fn types_of(query: &Query, columns: &[i16]) -> Vec<Option<Oid>> {
     columns.iter().map(type_of).collect()
 }
 
-/// Whether a query combines equal rows other than by GROUP BY. For GROUP BY, [`having_to_where`] decides.
+/// Whether a query combines equal rows other than by GROUP BY. GROUP BY is handled by [`move_having_to_where`].
 fn merges_rows(query: &Query) -> bool {
     let in_leaves = || {
         query.rtable.iter().any(|entry| matches!(&entry.kind, RteKind::Subquery(leaf) if merges_rows(leaf)))
@@ -211,7 +211,7 @@ fn source_type(builder: &Builder<'_>, operand: &Expr) -> PgResult<Oid> {
     builder.base_type(operand.ty().type_oid)
 }
 
-/// Whether a copy of the expression has the same value, at little cost.
+/// Whether an expression can be evaluated twice: a copy of it has the same value and costs little.
 fn is_repeatable(expr: &Expr) -> bool {
     !properties::is_volatile(expr)
         && !inspect::returns_set(expr)

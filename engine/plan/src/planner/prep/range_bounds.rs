@@ -14,10 +14,10 @@ use redoubt_functions::{Bound, Datum, Oid, builtin_type};
 
 const RANGE_CONTAINS_ELEM: Oid = 3858;
 const ELEM_CONTAINED_BY_RANGE: Oid = 3860;
-/// B-tree strategies for an inclusive and an exclusive bound.
+/// The B-tree strategies for an inclusive and an exclusive lower bound: `>=` and `>`.
 const ABOVE: [u8; 2] = [4, 5];
 const BELOW: [u8; 2] = [2, 1];
-/// A value that costs more than this many operator calls is not computed twice.
+/// The maximum cost, in operator calls, of a value that may be computed twice, once for each bound.
 const MAX_OPERATORS: f64 = 10.0;
 
 impl Builder<'_> {

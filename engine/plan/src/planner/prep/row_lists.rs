@@ -13,10 +13,12 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use std::sync::Arc;
 
-/// The minimum number of arms for this rewrite. A shorter OR is cheap, and has better estimates.
+/// The minimum number of arms for which an OR of row equalities is converted to `IN (VALUES ...)`. A shorter OR is
+/// cheap, and has better estimates.
 const MIN_ARMS: usize = 64;
 
-/// Converts all long row lists of a statement to subqueries, before its range tables are renumbered.
+/// Converts each long `(a, b) IN ((1, 2), ...)` of a statement to a subquery over VALUES. This runs before the range
+/// tables are renumbered.
 pub(crate) fn make_subqueries(statement: &mut Query) {
     visit::each_query(statement, 0, &mut |query, _| {
         if let Some(condition) = &mut query.jointree.quals {

@@ -15,8 +15,8 @@ use redoubt_analyze::query::*;
 use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 
-/// Up to this many outer rows, one scan per row is acceptable. For more rows PostgreSQL also hashes, regardless of the
-/// conditions.
+/// The maximum number of outer rows for which one scan of the subquery per row is acceptable. With more rows the
+/// subquery may be hashed regardless of its conditions, as in PostgreSQL.
 const FEW_ROWS: f64 = 20.0;
 
 /// Removes the equalities that link a query to the outer row. Returns the remaining query, and those equalities as the
@@ -100,8 +100,9 @@ fn as_correlation_test(
     )
 }
 
-/// Whether a node parses, expands or divides by a column. That often succeeds only for the rows that match the outer
-/// row, whereas hashing would evaluate it for all rows.
+/// Whether an expression node parses a column's text, passes a column to a set-returning function, or divides by a
+/// column. These often succeed only for the rows that match the outer row, whereas hashing would evaluate them for all
+/// rows.
 fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
     match node {
         Expr::CoerceViaIo { arg, ty, .. } => ty.type_oid != redoubt_functions::types::TEXT && has_column(arg),
@@ -116,7 +117,7 @@ fn may_fail_on_other_rows(node: &Expr, _depth: usize) -> bool {
     }
 }
 
-/// Whether a node casts a `jsonb` column, which may likewise fail for rows that do not match the outer row.
+/// Whether an expression node casts a `jsonb` column. Such a cast may fail for rows that do not match the outer row.
 fn casts_jsonb_column(node: &Expr) -> bool {
     matches!(node, Expr::Call(call) if call.form == CallForm::ExplicitCast && call.arg_types == [redoubt_functions::types::JSONB])
         && has_column(node)
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use crate::planner::fixture::with_query;
 
-    /// How many equalities become tests of the IN.
+    /// Returns how many equalities of an EXISTS condition become comparisons of the equivalent IN.
     fn count_correlation_tests(condition: &str, outer_rows: f64) -> Option<usize> {
         const ROWS: &str = "(VALUES (1, 'a'::text), (2, 'b'))";
         let sql = format!("SELECT EXISTS (SELECT FROM {ROWS} t(i, x) WHERE {condition}) FROM {ROWS} o(i, x)");

@@ -195,8 +195,8 @@ fn binary_overlay(a: &Geometry, b: &Geometry, operation: Operation, grid: Option
 }
 
 /// Converts a geometry to an overlay operand, merging the members of a collection because they may overlap. For an
-/// intersection only polygons are merged: a union bends lines at their crossings, and the intersection would then miss
-/// geometries that only touch them.
+/// intersection, only polygons are merged. Merging lines bends them slightly at their rounded crossing points, and the
+/// intersection would then miss geometries that only touch them.
 fn overlay_operand(g: &Geometry, operation: Operation) -> PgResult<Parts> {
     let parts = Parts::from_shape(&g.shape)?;
     match operation {

@@ -106,8 +106,8 @@ fn includes(a: Operand, b: Operand, inclusion: Inclusion, function: &str) -> PgR
     })
 }
 
-/// Returns the result of the inclusion test if `outer` is an area and the test can be decided without an intersection
-/// matrix.
+/// Returns whether `outer` covers, contains or properly contains `inner`, if `outer` is an area and the test can be
+/// decided without an intersection matrix.
 fn area_includes(outer: &Prepared, inner: Operand, inclusion: Inclusion) -> PgResult<Option<bool>> {
     let area = &outer.indexed;
     if outer.may_overlap || area.parts.polygons.is_empty() {

@@ -24,8 +24,8 @@ use spade::{ConstrainedDelaunayTriangulation, DelaunayTriangulation, InsertionEr
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 
 const MAX_SITES: usize = 2_000_000;
-/// The maximum number of sites to bulk-load. Bulk loading cannot be cancelled, and takes quadratic time for sites along
-/// a line or a curve.
+/// The maximum number of points that are bulk-loaded into a triangulation. Bulk loading cannot be cancelled, and takes
+/// quadratic time for points along a line or a curve.
 const MAX_BULK_SITES: usize = 1000;
 
 pub fn define(x: &mut Definition) {

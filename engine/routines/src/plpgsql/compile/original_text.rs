@@ -58,8 +58,8 @@ impl<'a> OriginalBody<'a> {
         within.map(|marked| marked.warning.clone())
     }
 
-    /// Returns the warnings for the constants in an SQL fragment. They quote the fragment, and their positions refer to
-    /// it.
+    /// Returns the backslash escape warnings for the string constants in an SQL fragment. The warnings quote the
+    /// fragment, and their positions refer to it.
     pub fn fragment_warnings(&self, piece: &Fragment) -> Vec<PgError> {
         let quoting = |warning: PgError| {
             let from = self.original_position(piece.pos);
@@ -70,8 +70,8 @@ impl<'a> OriginalBody<'a> {
         self.warnings(piece.pos, piece.text.len()).filter_map(quoting).collect()
     }
 
-    /// Converts an offset in the rewritten text to one in the original text. An offset inside an inserted marker maps
-    /// to the constant's quote.
+    /// Converts an offset in the rewritten text to one in the original text. An offset inside text that was inserted to
+    /// mark an escape string maps to that string's opening quote.
     fn original_position(&self, read_at: usize) -> usize {
         let (before, after) = self
             .escaped_literals

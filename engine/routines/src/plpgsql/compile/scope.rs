@@ -91,8 +91,8 @@ impl Compiler<'_> {
         Ok(target)
     }
 
-    /// Returns `error` if `redoubt.strict` disables `leniency`. Otherwise records that the function depends on it, so
-    /// that the compiled function is not reused in strict mode.
+    /// Accepts a construct (`leniency`) that PostgreSQL rejects, or returns `error` if `redoubt.strict` is on. If it is
+    /// accepted, records that the function depends on it, so that the compiled function is not reused in strict mode.
     pub(super) fn require_leniency(&self, leniency: Leniency, error: PgError) -> PgResult<()> {
         self.leniency.set(Some(leniency));
         if self.scope.tx.rejects(leniency) { Err(error) } else { Ok(()) }

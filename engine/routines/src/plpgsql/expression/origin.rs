@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// The syntactic role of an SQL fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FragmentKind {
-    /// An expression.
+    /// The fragment is an expression that computes a value.
     Value,
     /// An assignment, with the byte offset at which its right-hand side starts.
     Assignment(usize),
@@ -15,11 +15,11 @@ pub(crate) enum FragmentKind {
     Argument(usize),
     /// The text that follows PERFORM.
     Perform,
-    /// A whole statement.
+    /// The fragment is a whole SQL statement.
     Statement,
 }
 
-/// The SQL fragment that an error comes from.
+/// The text and kind of an SQL fragment in a PL/pgSQL body, for reporting it in errors.
 #[derive(Clone, Debug)]
 pub(crate) struct SqlOrigin {
     /// The fragment's text, as it was written.

@@ -7,7 +7,8 @@ use std::sync::{Arc, Weak};
 
 type PlanSlot = Mutex<Option<PreparedPlan>>;
 
-/// The plan slots that have been filled since the last eviction.
+/// The cached plans that a session's PL/pgSQL functions have built since the last eviction, as weak references to their
+/// slots.
 #[derive(Default)]
 pub(crate) struct PlanRegistry(RefCell<Vec<Weak<PlanSlot>>>);
 

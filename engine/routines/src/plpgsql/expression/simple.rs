@@ -61,8 +61,9 @@ impl Expression {
         simple.element_for(slot).map(|element| self.compute(element, number, machine)).transpose()
     }
 
-    /// Returns the expression's simple form, if it has one, analyzing it again if necessary. Afterwards the machine has
-    /// either no scope or one that is recent enough to evaluate the expression in.
+    /// Returns the expression as a simple expression (one that needs no executor), if it is one, analyzing it again if
+    /// necessary. Afterwards the interpreter has either no cached statement scope or one that is recent enough to
+    /// evaluate the expression in.
     fn as_simple(&self, machine: &mut Machine<'_>) -> PgResult<Option<Arc<SimpleExpression>>> {
         let mut known = match &*self.prepared.lock() {
             Some(PreparedPlan { plan: PlanKind::Query(..) | PlanKind::Evicted(_), shapes })

@@ -61,7 +61,8 @@ impl Mapping<'_> {
         dotted_name(kind, &object.path)
     }
 
-    /// Defines each column type once, followed by the base types of any domains among them.
+    /// Returns the XML Schema definitions of the object's column types, each once, followed by those of the base types
+    /// of any domains among them.
     fn column_types(&self, object: &MappedObject) -> PgResult<String> {
         let (mut pending, mut used) = (vec![object], Vec::new());
         while let Some(object) = pending.pop() {

@@ -23,7 +23,7 @@ impl Members {
     }
 }
 
-/// The white space between tokens.
+/// The white space that is written between JSON tokens.
 #[derive(Clone, Copy)]
 pub(super) struct Layout {
     pub newline: &'static str,

@@ -8,16 +8,21 @@ use serde::{Deserialize, Serialize};
 use super::{AcquiredSlot, Record};
 use crate::TxnManager;
 
-/// A slot's information about other branches of the volume. The field names are part of the on-disk format.
+/// The information that a replication slot needs to reject clients that have followed another branch of the volume, as
+/// after a restore or backtrack. The field names are part of the on-disk format.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct BranchHistory {
-    /// The LSN up to which commits are shared with another branch, if no client has been admitted since the branch.
+    /// The LSN at which this volume's history diverged from another branch. Cleared once a client's start position has
+    /// been accepted.
     branch_lsn: Option<u64>,
-    /// The LSN at which the source of this volume had stopped, if no client has been admitted since.
+    /// The LSN at which the volume that this one was copied from had stopped. Cleared once a client's start position
+    /// has been accepted.
     stop_lsn: Option<u64>,
-    /// Whether an operator has approved admitting a client that supplies no position.
+    /// Whether an operator has allowed a client that supplies no start position to read from the slot, although the
+    /// volume has branched.
     is_accepted: bool,
-    /// The last position that was rejected. It is still rejected after this volume's LSNs have passed it.
+    /// The last start position that was rejected as belonging to another branch. It stays rejected even after this
+    /// volume's own LSNs have passed it.
     foreign_lsn: Option<u64>,
 }
 
@@ -35,8 +40,8 @@ impl TxnManager {
         })
     }
 
-    /// Records in all slots that the volume's source stopped at `lsn`. A client can be past that point only if the
-    /// source was restarted.
+    /// Records in all replication slots that the volume that this one was copied from stopped at `lsn`. A client can be
+    /// past that point only if that volume was restarted.
     ///
     /// # Errors
     /// Returns any error from the volume.
@@ -57,8 +62,8 @@ impl TxnManager {
 }
 
 impl AcquiredSlot {
-    /// Admits a client that has received all commits before `start`. Zero means that the client relies on the slot's
-    /// position.
+    /// Checks that a client that has received all commits before `start` may read from this slot, and if so clears the
+    /// slot's record of a branch. A `start` of zero means that the client relies on the slot's position.
     ///
     /// # Errors
     /// `55000` if the client may have commits from another branch, or an error from the volume.

@@ -1,5 +1,5 @@
-//! The scrub reads back every object of the archive, its heads and its snapshots at a limited rate, and replaces
-//! damaged objects.
+//! The scrub is a background check that reads back every archived object at a limited rate, and replaces damaged
+//! objects. It covers the archive, its snapshots, and its heads (copies of the log that are sorted by page for clones).
 //!
 //! A *pass* visits each name in the archiver's catalog once, so it also detects deleted objects. It starts at a random
 //! name, so that short-lived writers together still cover the whole archive.
@@ -19,7 +19,7 @@ use crate::store::Store;
 
 /// The minimum size charged for a request, so that the rate limit also bounds the number of requests.
 const MIN_REQUEST_BYTES: u64 = 64 << 10;
-/// After a pass, the scrub pauses for this multiple of the pass's duration, up to a day.
+/// After checking the whole archive, the scrub pauses for this multiple of the time that the check took, up to a day.
 const PAUSE_FACTOR: u32 = 20;
 const MAX_PAUSE: Duration = Duration::from_secs(86_400);
 
@@ -28,19 +28,19 @@ enum Folder {
     #[default]
     Archive,
     Snapshot(String),
-    /// The head of this base backup.
+    /// The folder of this base backup's head, which holds the later log sorted by page.
     Head(ObjectName),
 }
 
-/// The scrub's progress. It is preserved across archive sessions.
+/// The progress of the background check that reads archived objects back. It is preserved across archive sessions.
 #[derive(Default)]
 pub(crate) struct Scrub {
-    /// The folders that this pass has not listed yet. `objects` holds the remaining objects of the current folder, with
-    /// their sizes.
+    /// The folders that the current pass of the scrub has not listed yet.
     folders: Vec<Folder>,
     folder: Folder,
     objects: Vec<(ObjectName, u64)>,
-    /// When the last step ended, measured from the archiver's start, and the bytes charged for it.
+    /// When the scrub's last read ended, measured from the archiver's start, and the bytes that the read counts for in
+    /// the rate limit.
     last_step: (Duration, u64),
     pass_bytes: u64,
     unrepaired: BTreeMap<Folder, BTreeSet<ObjectName>>,
@@ -65,7 +65,8 @@ impl Scrub {
 }
 
 impl ArchiveSession<'_> {
-    /// Reads one object or one listing if a step is due. Returns the time until the next step.
+    /// Performs the next step of the scrub if it is due: reads one object back, or lists one folder. Returns the time
+    /// until the next step.
     pub(super) fn scrub(&mut self, limits: &ArchiveLimits) -> Result<Duration> {
         let worker = self.worker;
         let scrub = &mut *worker.scrub.borrow_mut();
@@ -123,8 +124,8 @@ impl ArchiveSession<'_> {
         Ok(())
     }
 
-    /// Returns the objects that a snapshot should contain. No manifest lists its log objects, so a hole in its log is
-    /// replaced by the archive's objects that would fill it.
+    /// Returns the objects that a snapshot should contain. No manifest lists a snapshot's log objects, so missing ones
+    /// are inferred: for each hole in its log, the result includes the archive's objects that would fill the hole.
     fn list_snapshot(&self, store: &Store) -> Result<Catalog> {
         let mut catalog = store.list_by_manifests()?;
         catalog.merge_from(store.list_kinds(&[ObjectKind::Log])?);
@@ -192,8 +193,8 @@ impl ArchiveSession<'_> {
         Ok(())
     }
 
-    /// Checks one object of a head. A damaged head is removed unless a clone has a hold on it. The newest head is
-    /// rebuilt from the log.
+    /// Checks one object of a head (the log after a base backup, sorted by page). A damaged head is removed unless a
+    /// clone has a retention hold on it. The newest head is rebuilt from the log.
     fn scrub_head(&mut self, head: &Store, base: ObjectName, name: &ObjectName) -> Result<()> {
         match head.get(name) {
             Err(error @ ArchiveError::Damaged { .. }) if head.has(name)? => {
@@ -213,8 +214,8 @@ impl ArchiveSession<'_> {
         self.worker.status.lock().damaged_count += 1;
     }
 
-    /// Rebuilds a damaged object's content from the volume. Returns `None` unless the result is valid for every restore
-    /// that used the original.
+    /// Rebuilds a damaged object's content from the volume. Returns `None` unless the new content is valid for every
+    /// restore that would have used the damaged object.
     fn read_from_volume(&self, name: &ObjectName) -> Result<Option<Vec<u8>>> {
         let (follower, catalog) = (&self.worker.follower, &self.folder.catalog);
         Ok(match name.kind {
@@ -244,7 +245,7 @@ impl ArchiveSession<'_> {
         })
     }
 
-    /// Whether an object is needed to restore the latest state, once the running base backup has finished.
+    /// Whether an object is needed to restore the latest state. A running base backup is treated as if it had finished.
     fn is_needed_for_latest(&self, name: &ObjectName) -> bool {
         let newest = self.folder.catalog.of_kind(ObjectKind::Base).next_back();
         self.backup.as_ref().map(|copying| &copying.name).or(newest).is_some_and(|base| match name.kind {

@@ -12,7 +12,7 @@ use redoubt_statement::scope::StatementScope;
 use redoubt_statement::stored_text::{read_standalone_expression, shape_of};
 use redoubt_version::Behavior;
 
-/// `date_part` and `extract` for intervals. Only their result for `quarter` differs.
+/// The OIDs of `date_part` and `extract` for intervals. Only their result for `quarter` differs between versions.
 const INTERVAL_FIELD: &[Oid] = &[1172, 6204];
 
 const CHANGED_FUNCTIONS: &[(Behavior, &[Oid])] = &[

@@ -10,7 +10,7 @@ use redoubt_analyze::query::{Call, ColumnType, Expr};
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, ScalarFn, collation, types};
 
-/// Strategy numbers of B-tree operator families.
+/// The strategy number of `<` in B-tree operator families.
 pub(crate) const LESS: u8 = 1;
 pub(crate) const EQUAL: u8 = 3;
 

@@ -15,8 +15,8 @@ pub(crate) struct Chain {
     pub sets: Vec<(usize, usize)>,
 }
 
-/// Divides the `chosen` sets into chains. The first chain gets the empty sets. A single chain follows the order of the
-/// `wanted` keys as far as possible.
+/// Divides the `chosen` grouping sets into chains of nested sets, each of which needs one sort. The first chain gets
+/// the empty sets. A single chain follows the order of the `wanted` keys as far as possible.
 pub(super) fn chains(sets: &[Vec<usize>], mut chosen: Vec<usize>, wanted: &[usize]) -> PgResult<Vec<Chain>> {
     chosen.sort_by_key(|set| sets[*set].len());
     let (empty, chosen) = chosen.split_at(chosen.partition_point(|set| sets[*set].is_empty()));
@@ -52,21 +52,22 @@ fn chain_of(sets: &[Vec<usize>], list: &[usize], wanted: &[usize]) -> Chain {
     chain
 }
 
-/// A matching that links each set to its neighbours in its chain.
+/// A bipartite matching of grouping sets with their subsets. It links each set to its neighbours in a chain of nested
+/// sets.
 struct Matching {
     subset: Vec<Option<usize>>,
     superset: Vec<Option<usize>>,
     /// The sets that are already matched with a superset.
     matched: RelSet,
-    /// The sets reached by failed searches. No later search can succeed through them.
+    /// The sets that failed searches for an augmenting path have reached. No later search can succeed through them.
     dead_ends: RelSet,
-    /// For each set, the set from which the last search reached it.
+    /// For each set, its predecessor in the last search for an augmenting path.
     reached_from: Vec<usize>,
 }
 
 impl Matching {
-    /// Computes the matching of sets that are sorted by ascending size. There are at most thousands, so their numbers
-    /// are kept in bitmaps and no pairwise comparison is needed.
+    /// Computes a maximum matching of grouping sets, which must be sorted by ascending size. There are at most
+    /// thousands of sets, so their numbers are kept in bitmaps and no pairwise comparison is needed.
     fn compute(sets: &[RelSet]) -> PgResult<Matching> {
         let mut matching = Matching {
             subset: vec![None; sets.len()],

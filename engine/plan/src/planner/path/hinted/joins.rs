@@ -11,7 +11,7 @@ use redoubt_error::{PgResult, propagate_transient};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// The hints whose tables are all in this level.
+/// The join hints whose tables all belong to this query level.
 #[derive(Default)]
 pub(crate) struct JoinHints {
     /// The join method hints, keyed by the tables of the join.
@@ -34,7 +34,7 @@ struct RowsRule {
     hint: Arc<Hint>,
     tables: RelSet,
     correction: RowCorrection,
-    /// The factor by which the hint changed the estimate of its own join.
+    /// The factor by which the hint changed the row estimate for the join of exactly its tables.
     factor: Option<f64>,
 }
 
@@ -60,7 +60,7 @@ impl JoinMethods {
 }
 
 impl JoinOrder {
-    /// Whether the hint requests this join with its sides swapped.
+    /// Whether the `Leading` hint forbids this choice of outer and inner side, because it requests the opposite one.
     fn forbids(&self, outer: &RelSet, inner: &RelSet) -> bool {
         self.is_directed
             && self.joins.iter().any(|[first, second]| first == inner && second == outer)
@@ -188,15 +188,15 @@ impl LevelPlanner<'_, '_> {
         self.join_hints.as_ref().map_or(enabled, |hints| hints.restrict(enabled, outer, inner))
     }
 
-    /// Whether a `Leading` hint names tables of this level. It may then join any of them, regardless of the collapse
-    /// limits.
+    /// Whether a `Leading` hint names tables of this query level. The hint may then join any of them, regardless of the
+    /// collapse limits.
     pub(crate) fn has_hinted_order(&self) -> bool {
         self.builder.ctx.settings.hints.iter().flat_map(|hints| hints.active()).any(|hint| {
             matches!(&hint.kind, HintKind::Leading { tables, .. } if self.named_ranges(hint, tables).is_some())
         })
     }
 
-    /// Joins the items of a statement with hints.
+    /// Runs the join search for a statement that has hints.
     #[cold]
     pub(crate) fn join_with_hints(&mut self, items: &[JoinItem]) -> PgResult<RelSet> {
         self.join_hints = Some(Box::new(self.resolve_join_hints()));

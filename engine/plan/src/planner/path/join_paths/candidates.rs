@@ -10,7 +10,7 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// Whether every path with these properties and at least these costs would be rejected.
+    /// Whether the existing paths dominate every path that has these properties and at least these costs.
     pub(super) fn rules_out(&self, least: &PathSummary<'_>) -> bool {
         let order = if least.outer.is_empty() { least.order } else { &[] };
         let mut cheaper = self.paths.iter().take_while(|old| least.total > old.total * path::FUZZ);

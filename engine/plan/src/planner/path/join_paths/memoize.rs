@@ -14,7 +14,7 @@ const MAX_MISS_RATIO: f64 = 0.5;
 /// The overhead of a cached row or key, in addition to its values.
 const ENTRY_BYTES: f64 = 64.0;
 
-/// The keys of a cache over one inner path.
+/// The keys by which a Memoize node would cache the rows of one inner path.
 #[derive(Default)]
 pub(super) struct CacheKeys {
     /// The key expressions. Empty if the path cannot be cached.
@@ -27,8 +27,8 @@ pub(super) struct CacheKeys {
 }
 
 impl LevelPlanner<'_, '_> {
-    /// Returns the inner path under a Memoize node, with the cost of an average scan. `keys` caches the keys for the
-    /// pair's other outer paths.
+    /// Returns the inner path under a Memoize node, with the cost of an average scan. `keys` stores the computed cache
+    /// keys, so that calls for other outer paths can reuse them.
     pub(super) fn memoize_path(
         &self,
         pair: &JoinPair<'_>,

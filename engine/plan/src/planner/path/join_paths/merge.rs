@@ -8,9 +8,10 @@ use redoubt_version::is_built_in;
 use smallvec::SmallVec;
 
 impl LevelPlanner<'_, '_> {
-    /// Creates a class for each side of an outer join's equalities, which belong to no class, so that index scans keep
-    /// their order for a merge. This is done only where no good alternative exists: for the first rows of a full join,
-    /// which has no nested loop, and if hash joins are disabled.
+    /// Creates an equivalence class for each side of an outer join's equalities, so that index scans keep their sort
+    /// order for a merge join. Those equalities otherwise belong to no class. This is done only where there is no good
+    /// alternative: if hash joins are disabled, and for fetching the first rows of a full join, which cannot be a
+    /// nested loop.
     pub(crate) fn add_outer_join_keys(&mut self) -> PgResult<()> {
         let may_hash = self.builder.ctx.settings.enable_hashjoin;
         let merged = self
@@ -215,8 +216,8 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Whether the inner rows are in the order of the keys. A clause that is in no class, such as an outer join's, has a
-    /// key of its outer side only.
+    /// Whether the inner path is sorted by the merge keys. For a clause that is in no equivalence class, such as an
+    /// outer join's, the path key describes only the outer operand.
     fn has_inner_order(&self, pair: &JoinPair<'_>, inner: &Path, keys: &[(PathKey, Rc<Clause>)]) -> bool {
         let mut order: SmallVec<[PathKey; 4]> = SmallVec::new();
         for (key, clause) in keys {

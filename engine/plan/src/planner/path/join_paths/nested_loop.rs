@@ -3,13 +3,13 @@
 use super::memoize::CacheKeys;
 use super::*;
 
-/// Below this many rows a nested loop looks cheaper than a hash join.
+/// The row estimate below which a nested loop appears cheaper than a hash join.
 const FEW_ROWS: f64 = 5.0;
 
 /// An inner path, with lazily computed data that is the same for all outer paths.
 struct InnerSide<'p> {
     path: &'p Rc<Path>,
-    /// The pair's clauses that the path does not test itself.
+    /// The join clauses that the inner path does not test itself.
     untested: Option<Vec<Rc<Clause>>>,
     cache_keys: Option<CacheKeys>,
 }
@@ -70,7 +70,7 @@ impl LevelPlanner<'_, '_> {
         !needed.overlaps(&self.search_rels) || self.special_joins.iter().any(comes_later)
     }
 
-    /// Whether a path is estimated at few rows, by an unreliable estimate such as that of a join or subquery.
+    /// Whether a path has a low row estimate that is unreliable, such as that of a join or subquery.
     fn has_unreliable_low_estimate(&self, path: &Path) -> bool {
         path.rows < FEW_ROWS
             && !self.is_table(path)

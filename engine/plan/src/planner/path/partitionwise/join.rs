@@ -7,11 +7,11 @@ use crate::planner::conditions::clause::Clause;
 use crate::planner::estimate::cost::clamp_rows;
 use crate::planner::path::join_search::LegalJoin;
 
-/// The numbers of the left and right parts that are joined with each other.
+/// The numbers of the left and right parts that are joined with each other in a partitionwise join.
 type PartGroup = [Vec<usize>; 2];
 
 impl LevelPlanner<'_, '_> {
-    /// Adds the paths that join two sets part by part.
+    /// Adds the partitionwise join paths of two sets of relations, which join matching partitions separately.
     pub(crate) fn add_partitionwise_join(
         &mut self,
         sets: [&RelSet; 2],
@@ -78,14 +78,15 @@ impl LevelPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Swaps parts in for their whole relations in `join_rels`. A second call swaps them back.
+    /// Temporarily replaces three relations in `join_rels` by parts of them, so that the parts can be joined. A second
+    /// call restores the whole relations.
     fn swap_rels(&mut self, sets: [&RelSet; 3], rels: &mut [JoinRel; 3]) {
         for (set, rel) in sets.into_iter().zip(rels) {
             std::mem::swap(self.join_rels.get_mut(set).expect("made before its parts"), rel);
         }
     }
 
-    /// Combines some parts of a relation into one.
+    /// Combines some parts of a partitionwise relation into one relation.
     fn rel_of_parts(&mut self, of: &PartitionedRel, numbers: &[usize]) -> PgResult<JoinRel> {
         let parts = Vec::from_iter(numbers.iter().map(|at| &of.parts[*at]));
         if let [only] = parts[..] {
@@ -148,9 +149,9 @@ impl LevelPlanner<'_, '_> {
     }
 }
 
-/// Groups the left and right parts so that the two parts of each pair are in the same group. A part without a partner
-/// is left out, unless the join preserves its rows. It then joins a neighbouring group, because a join sets to NULL
-/// only the columns that its other side scans.
+/// Groups the left and right parts of a partitionwise join, so that any two parts that may match are in the same group.
+/// A part without a match is left out, unless the join preserves its rows. In that case it is added to a neighbouring
+/// group, because null extension covers only the columns that the other side scans.
 fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> Vec<PartGroup> {
     let mut partners = counts.map(|count| vec![Vec::new(); count]);
     for &(left, right) in pairs {
@@ -184,7 +185,8 @@ fn group_parts(counts: [usize; 2], pairs: &[(usize, usize)], join: JoinType) -> 
     groups
 }
 
-/// Returns the partition keys of the sides that the join outputs, mapped to the join's own parts.
+/// Returns the partition keys of a partitionwise join's result. They are the keys of the sides that the join outputs,
+/// mapped to the parts of the join.
 fn keys_of_join(sides: [&PartitionedRel; 2], groups: &[PartGroup], join: JoinType) -> Vec<PartKey> {
     let delivered = if matches!(join, JoinType::Semi | JoinType::Anti) { 1 } else { 2 };
     let mut keys = Vec::new();

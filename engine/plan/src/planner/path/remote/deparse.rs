@@ -12,9 +12,10 @@ use redoubt_analyze::visit;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::{Oid, builtin_type, quote_identifier, types};
 
-/// Objects with these OIDs are in `pg_catalog` on every server.
+/// The OIDs of the built-in objects that are in `pg_catalog` on every server.
 pub(super) const CORE_OIDS: std::ops::Range<Oid> = 1..10_000;
-/// Deeper expressions stay local, so that their parentheses cannot exhaust the remote parser's stack.
+/// The maximum depth of an expression that is sent to the remote server. Deeper ones are evaluated locally, so that
+/// their parentheses cannot exhaust the remote parser's stack.
 const MAX_DEPTH: usize = 100;
 
 /// The reason why an expression was not deparsed.
@@ -57,8 +58,8 @@ pub(crate) struct Deparser<'d> {
     pub sends_outer_columns: bool,
     /// Whether the query may skip the expression, so that computing it in advance could raise a needless error.
     pub is_conditional: bool,
-    /// Whether a value's text form may appear in the result. It must then equal the text that a scan fetches, such as
-    /// `t` for a remote boolean, where a cast gives `true`.
+    /// Whether a value's text form may appear in the query's result. That text must then equal the text that a scan
+    /// would fetch. For example, a scan fetches a remote boolean as `t`, whereas a cast gives `true`.
     pub returns_text: bool,
     pub depth: usize,
 }
@@ -216,8 +217,8 @@ impl Deparser<'_> {
         }))
     }
 
-    /// Writes a number or a time that is compared with a constant or a parameter.
-    /// The column gets no cast, so that a remote index on `integer` serves a column that is declared as `bigint`.
+    /// Deparses the operands of a comparison between a numeric or time column and a constant or parameter. The column
+    /// gets no cast, so that a remote index on `integer` serves a column that is locally declared as `bigint`.
     fn search_arguments(self, args: &[Expr]) -> ShipResult<Vec<Sql>> {
         use types::{DATE, FLOAT4, FLOAT8, INT2, INT4, INT8, NUMERIC, TIMESTAMP, TIMESTAMPTZ};
         let ([Expr::Var(var), value] | [value, Expr::Var(var)]) = args else {

@@ -14,7 +14,7 @@ use redoubt_analyze::visit;
 use redoubt_error::PgResult;
 use std::rc::Rc;
 
-/// A remote query cannot return more columns than this.
+/// The maximum number of columns that a remote query can return.
 pub(super) const MAX_TARGETS: usize = 1600;
 
 impl LevelPlanner<'_, '_> {

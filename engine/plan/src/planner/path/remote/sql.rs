@@ -5,7 +5,7 @@ use redoubt_analyze::query::Expr;
 /// A statement or a fragment of one. User-supplied values are never part of its text.
 #[derive(Clone, Debug)]
 pub(crate) struct Sql {
-    /// The text before, between and after the values.
+    /// The pieces of SQL text before, between and after the `values`.
     pub texts: Vec<String>,
     pub values: Vec<Expr>,
 }

@@ -389,8 +389,8 @@ impl Builder<'_> {
     }
 }
 
-/// Whether the number of evaluations of an aggregate's inputs is observable. DataFusion, which rereads the rows for
-/// each grouping set, never runs such a call.
+/// Whether it makes a visible difference how often an aggregate's inputs are evaluated. Such a call is never run by
+/// DataFusion, which reads the rows again for each grouping set.
 fn has_observable_evaluation(call: &Expr) -> bool {
     properties::is_volatile(call)
         || visit::any(call, &mut |node, _| visit::direct_calls(node).any(|call| !call.properties.is_native))

@@ -113,8 +113,8 @@ impl Builder<'_> {
         Ok(Some(Sample { method, size, seed, exprs }))
     }
 
-    /// Sets a filter that sees the node's columns. A whole-row column is computed by projection,
-    /// which comes after the filter, so a filter that reads it goes on a node above.
+    /// Adds a filter on the output columns of a scan node. A whole-row column is computed by the projection, which runs
+    /// after the node's filter, so a filter that reads it goes on a new node above.
     fn filter_after_projection(
         &mut self,
         id: NodeId,

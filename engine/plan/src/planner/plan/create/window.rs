@@ -61,7 +61,7 @@ impl Builder<'_> {
         })
     }
 
-    /// The support functions of RANGE with an offset.
+    /// Returns the `in_range` support functions for a RANGE frame with an offset.
     fn in_range(&mut self, spec: &WindowSpec) -> PgResult<Option<InRange>> {
         if spec.frame.mode != FrameMode::Range {
             return Ok(None);
@@ -139,7 +139,7 @@ impl Builder<'_> {
     }
 }
 
-/// A window function by its C symbol.
+/// Looks up a built-in window function by its C symbol.
 fn builtin_window(source: &str) -> Option<BuiltinWindow> {
     Some(match source {
         "window_row_number" => BuiltinWindow::RowNumber,

@@ -11,7 +11,8 @@ use crate::slot::SlotSet;
 use crate::subplan::{Dependents, SubPlanId, SubPlanKind};
 use redoubt_analyze::query::CommandType;
 
-/// Fills in `subplans`, `caches_result` and `dependents`.
+/// Records the subplans that each node calls, whether each subplan caches its result, and which cached results each
+/// node must reset.
 pub(super) fn annotate(plan: &mut Plan, effects: &[Option<SlotEffects>]) {
     if plan.subplans.is_empty() && plan.ctes.is_empty() {
         return;
@@ -42,8 +43,8 @@ pub(super) fn annotate(plan: &mut Plan, effects: &[Option<SlotEffects>]) {
     }
 }
 
-/// Returns, for each subplan that a node calls, the slots that it reads and that no supplier above its callers
-/// provides.
+/// Returns, for each subplan that a node calls, the slots that it takes from the calling row. Slots that an enclosing
+/// nested loop, recursive union or subquery call provides are not included.
 fn arguments(plan: &Plan) -> Vec<Option<SlotSet>> {
     let mut arguments: Vec<Option<SlotSet>> = vec![None; plan.subplans.len()];
     let mut first_suppliers = vec![None; plan.subplans.len()];

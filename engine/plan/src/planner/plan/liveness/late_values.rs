@@ -8,7 +8,8 @@ use crate::slot::{Slot, SlotSet};
 use redoubt_functions::builtin_type;
 
 impl LivenessPass<'_> {
-    /// Fills in `deferred` of scans and `deferred_fetches` of nodes.
+    /// Decides which TOASTed values each scan leaves unread (`deferred_slots`), and which node fetches them
+    /// (`deferred_fetches`).
     pub(super) fn defer_toasted_values(&mut self) {
         // A row that is rechecked after a concurrent update does not come from its scan.
         if !self.plan.read_only || !self.plan.settings.rewrites.contains(Rewrite::LateValues) {
@@ -34,7 +35,7 @@ impl LivenessPass<'_> {
         }
     }
 
-    /// Defers permanently the columns that are only tested for NULL.
+    /// Marks the columns that are only tested for NULL, so that their TOASTed values are never fetched.
     fn defer_null_tested_columns(&mut self) {
         let mut unread = SlotSet::new();
         for scan in self.plan.nodes.iter_mut().filter_map(|node| node.kind.table_scan_mut()) {
@@ -70,7 +71,8 @@ impl LivenessPass<'_> {
     }
 }
 
-/// Defers the columns that a subtree passes through without reading and that are not deferred yet. Returns their slots.
+/// Defers fetching the TOASTed values of the columns that a subtree passes through without reading. Returns the slots
+/// of the newly deferred columns.
 fn defer_unread_columns(plan: &mut Plan, id: NodeId, read: &SlotSet, is_sorted: bool) -> Vec<Slot> {
     let kind = &mut plan.nodes[id.index()].kind;
     if let Some(scan) = kind.table_scan_mut().filter(|scan| scan.whole_row.is_none()) {

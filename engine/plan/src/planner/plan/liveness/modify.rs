@@ -41,7 +41,7 @@ impl LivenessPass<'_> {
         self.row_expressions(node, effect);
     }
 
-    /// Adds the effects of all expressions that one target table evaluates for a row.
+    /// Adds the slot reads and writes of all expressions that one target table evaluates for a row.
     fn row_expressions(&mut self, node: &ModifyTable, effect: &mut SlotEffects) {
         // Every field is listed, because an expression that is missed here would see values that were not fetched.
         #[rustfmt::skip]
@@ -78,7 +78,8 @@ impl LivenessPass<'_> {
         }
     }
 
-    /// Sets [`ModifyTable::unread`] for each table of a statement, by the slots that its compiled expressions read.
+    /// Sets [`ModifyTable::is_column_unread`] for each table of a statement, from the slots that its compiled
+    /// expressions read.
     pub(super) fn find_unread_columns(&mut self, root: &mut ModifyTable, returning: &Program) {
         if root.operation != CommandType::Update || root.routing.is_some() {
             return;

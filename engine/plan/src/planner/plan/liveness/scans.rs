@@ -7,12 +7,13 @@ use crate::node::{MergeAppend, NodeId, NodeKind, Plan};
 use crate::scan::{ScanColumns, SplitColumns};
 use redoubt_functions::{builtin_type, io};
 
-/// Decoding this many fixed-length values costs more than a second pass over the row. So does a single variable-length
-/// value.
+/// The minimum number of fixed-length columns for which decoding is postponed until a row has passed the filter.
+/// Decoding that many costs more than a second pass over the row, and so does decoding one variable-length column.
 const MIN_SPLIT_COLUMNS: usize = 4;
 
 impl LivenessPass<'_> {
-    /// Fills in `split`, the `columns` of exact searches, and `expected_entries`.
+    /// Reduces the data that scans read. It fills in the columns to decode after the filter, the columns of searches
+    /// without a recheck, and the expected number of index entries.
     pub(super) fn trim_scans(&mut self) {
         for at in 0..self.plan.nodes.len() {
             self.split_columns(at);
@@ -30,7 +31,8 @@ impl LivenessPass<'_> {
         }
     }
 
-    /// Fills in `output_only` of the scan that produces the result rows.
+    /// Finds the columns that go directly from the scan to the result, and records them in the scan's
+    /// `output_only_slots`.
     pub(super) fn find_output_only_columns(&mut self) {
         let plan = &mut *self.plan;
         if !plan.read_only || !plan.settings.rewrites.contains(Rewrite::LateValues) {
@@ -120,8 +122,8 @@ impl Plan {
         }
     }
 
-    /// Whether some result columns are [output-only](ScanColumns::output_only). This stays correct after nodes have
-    /// been added.
+    /// Whether some result columns go [directly from the scan to the result](ScanColumns::output_only_slots). The
+    /// answer stays correct after nodes have been added to the plan.
     #[inline]
     pub fn has_output_only_columns(&self) -> bool {
         self.result_scan().is_some_and(|(_, scan)| !scan.output_only.is_empty())

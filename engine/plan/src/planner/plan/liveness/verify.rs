@@ -15,11 +15,11 @@ use redoubt_analyze::query::Expr;
 use redoubt_error::{PgError, PgResult};
 use redoubt_functions::Datum;
 
-/// A node's slot effects, split into its two phases.
+/// The slots that a node reads and writes, separately for producing a row and for filtering and projecting it.
 pub(super) struct Phases {
-    /// The effects of producing a row from the rows of its inputs.
+    /// The slots that the node reads and writes to produce a row from the rows of its inputs.
     pub producing: SlotEffects,
-    /// The effects of its filter and projection.
+    /// The slots that the node's filter and projection read and write.
     pub finishing: SlotEffects,
 }
 
@@ -155,7 +155,8 @@ impl Verifier<'_> {
         Ok(slots)
     }
 
-    /// Checks that a recheck reaches only marked scans, through nodes that process each row independently.
+    /// Checks that a recheck reaches only scans with a row mark, and only through nodes that process each row
+    /// independently.
     fn check_row_marks(&self, id: NodeId, recheck: &Recheck) -> PgResult<()> {
         let kind = &self.plan.nodes[id.index()].kind;
         match kind {

@@ -4,7 +4,8 @@ use super::{ConditionSource, PushdownResult, push_down};
 use crate::planner::fixture::with_query;
 use redoubt_analyze::query::{FromItem, RteKind};
 
-/// The subquery `s` reads `t`. The condition may also name `o`, which has the same columns.
+/// Asserts how far a condition is pushed into a subquery. The subquery has the alias `s` and reads the table `t`. The
+/// condition may also refer to `o`, which has the same columns as `t`.
 #[track_caller]
 fn check(subquery: &str, condition: &str, source: ConditionSource, expect: PushdownResult) {
     const ROWS: &str = "(VALUES (1, 1.0, 'a'::text, interval '1 day'))";

@@ -290,7 +290,8 @@ impl SlotClasses {
         slot
     }
 
-    /// Maps an order to classes, omitting those that are repeated, computed, constant, or supplied by the `outer` row.
+    /// Maps each key of an order to its class of equal slots. Keys that are repeated, computed, constant, or supplied
+    /// by the `outer` row are omitted.
     fn significant_keys(&self, order: &[OrderKey], outer: &SlotSet) -> Vec<OrderKey> {
         let is_left_out = |slot: &Slot| {
             !self.plain.contains(*slot) || self.constant.contains(*slot) || outer.contains(*slot)
